@@ -51,7 +51,7 @@ fn joining(size: u64, applied_index: u64) -> World {
 fn replacing(size: u64) -> World {
     let mut world = formed(size, size);
     let last = world.members.last_mut().unwrap();
-    last.process = Process::Exited { at: ago(100), failures: 1, last_words: "signal: killed".into() };
+    last.process = Process::Exited { at: ago(100), failures: 1, log_tail: "signal: killed".into() };
     last.data.contents = Contents::Absent;
     last.report = None;
     world
@@ -61,6 +61,6 @@ fn without_quorum(size: u64) -> World {
     let mut world = formed(size, size);
     world.members.iter_mut().for_each(|member| member.report = None);
     let unconfirmed_members = (1..=size).map(listed).collect();
-    world.membership = Membership::Unknown { why: "request timed out".into(), hearsay: unconfirmed_members };
+    world.membership = Membership::Unknown { reason: "request timed out".into(), unconfirmed_members };
     world
 }

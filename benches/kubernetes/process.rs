@@ -32,12 +32,12 @@ pub struct ResourceUsage {
 /// Returns the usage of the operator process with the most CPU time, which is the leading replica.
 pub fn used() -> ResourceUsage {
     let processes = fs::read_dir("/proc").unwrap().filter_map(|entry| Some(entry.ok()?.path()));
-    let all = processes.filter_map(|process| of(&process));
+    let all = processes.filter_map(|process| usage(&process));
     all.max_by_key(|used| used.ticks)
         .expect("no operator process is running on this machine")
 }
 
-fn of(process: &Path) -> Option<ResourceUsage> {
+fn usage(process: &Path) -> Option<ResourceUsage> {
     let command = fs::read(process.join("cmdline")).ok()?;
     if !command.starts_with(b"/quorate\0operator") {
         return None;

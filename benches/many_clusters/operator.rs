@@ -98,7 +98,7 @@ impl Operator {
     pub async fn reading(&self) -> Reading {
         let text = self.get("/metrics").await.expect("cannot read the operator's metrics");
         let mut reading = Reading { cpu: process::cpu(self.child.0.id()), ..Reading::default() };
-        for sample in text.lines().filter_map(Sample::of) {
+        for sample in text.lines().filter_map(Sample::parse) {
             match (sample.name, sample.label("verb")) {
                 ("quorate_kubernetes_calls_total", "get" | "list" | "watch") => reading.reads += sample.value,
                 ("quorate_kubernetes_calls_total", _) => reading.writes += sample.value,
@@ -139,7 +139,7 @@ struct Sample<'a> {
 }
 
 impl<'a> Sample<'a> {
-    fn of(line: &'a str) -> Option<Self> {
+    fn parse(line: &'a str) -> Option<Self> {
         let (head, value) = line.rsplit_once(' ')?;
         let (name, labels) = head.split_once('{').unwrap_or((head, ""));
         let pairs = labels.trim_end_matches('}').split(',').filter_map(|pair| pair.split_once('='));

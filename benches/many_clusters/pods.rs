@@ -101,9 +101,9 @@ impl Pods {
         let known = state.data.contains(&pod.assignment.name.0);
         let data = if known { DataReport::Present } else { DataReport::Absent };
         Some(GuardReport {
-            why: (phase != Phase::Running).then(|| "waiting to start, or removed from the cluster".into()),
+            reason: (phase != Phase::Running).then(|| "waiting to start, or removed from the cluster".into()),
             since: pod.since,
-            told: pod.admission.clone(),
+            admission: pod.admission.clone(),
             ..GuardReport::new(phase, known || pod.assignment.started, data)
         })
     }

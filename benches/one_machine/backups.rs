@@ -276,8 +276,13 @@ fn run_restore(new: &Up, store: &str) -> String {
 fn guard_memory(binary: &Binary, store: &Path) -> u64 {
     let dir = tempfile::tempdir().unwrap();
     let mut guard = Guard::prepare(binary, "a", dir.path());
-    guard.assignment.restores =
-        Some(Source { own: "demo".into(), url: text(store), cluster: None, at: None, seen: None });
+    guard.assignment.restores = Some(Source {
+        own_cluster: "demo".into(),
+        url: text(store),
+        cluster: None,
+        at: None,
+        highest_revision: None,
+    });
     guard.start();
     guard.request_start(&admission(ClusterState::New, std::slice::from_ref(&guard)));
     wait_until("the member is ready", || guard.is_ready());

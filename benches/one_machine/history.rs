@@ -110,7 +110,7 @@ async fn write(up: &Up, bytes: usize) -> i64 {
 fn is_recorded(log: &Path, revision: i64) -> bool {
     let paths = fs::read_dir(log).unwrap().map(|entry| entry.unwrap().path());
     paths
-        .filter_map(|path| SegmentName::of(path.to_str()?))
+        .filter_map(|path| SegmentName::from_key(path.to_str()?))
         .any(|segment| segment.last >= revision)
 }
 

@@ -151,7 +151,7 @@ fn one_run(binary: &Binary, rows: &mut Rows) {
 fn renewal(binary: &Binary) -> Run {
     let up = Up::prepare(binary, 3);
     up.write_spec(&format!("{{size: 3, version: {}}}", binary.version));
-    let policy = || Policy { leaf_life: LIFETIME, ..fast_policy() };
+    let policy = || Policy { certificate_lifetime: LIFETIME, ..fast_policy() };
     let go_on = |_: &_, _: &_, _: &_| AfterStep::Continue;
     let term = |world: &World| {
         let reports = world.members.iter().filter_map(|member| member.report.as_ref());

@@ -15,5 +15,5 @@ const SOURCE: &str = match option_env!("QUORATE_COMMIT") {
 /// Runs on a single thread: a reconcile pass is a handful of small requests, and threads cost memory.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    quorate::main(Build::of(SOURCE)).await
+    quorate::main(Build::from_source(SOURCE)).await
 }

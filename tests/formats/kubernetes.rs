@@ -127,7 +127,7 @@ fn no_member_differs_from_its_cluster_and_no_pod_from_its_member() {
             let cluster = objects.cluster(&member.spec.cluster);
             assert_eq!(render::difference(&member, &cluster), None, "{commit}: {name}");
 
-            let pinned = PinnedDefaults::of_members(member.spec.version, &member.spec.options);
+            let pinned = PinnedDefaults::from_members(member.spec.version, &member.spec.options);
             let mut desired = validate::check(&cluster.name_any(), &cluster.spec.completed(pinned)).unwrap();
             desired.options.extra_args.remove(rejection::FLAG);
             assert_eq!(desired.version, member.spec.version, "{commit}: {name}");

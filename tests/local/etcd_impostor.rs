@@ -47,7 +47,7 @@ async fn a_server_that_never_responds_times_out() {
     })
     .await;
     timed_out(Call::Status, client.report()).await;
-    timed_out(Call::Hearsay, client.unconfirmed_members()).await;
+    timed_out(Call::UnconfirmedMembers, client.unconfirmed_members()).await;
     timed_out(Call::MoveLeader, client.move_leader(MemberId(1))).await;
     assert_eq!(timed_out(Call::Members, client.members()).await.class, Class::RetryAfter(SECONDS(1)));
     assert_eq!(timed_out(Call::Remove, client.remove(MemberId(1))).await.class, Class::Ambiguous);

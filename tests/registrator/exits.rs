@@ -9,7 +9,7 @@ use crate::{address::container, cases::settings};
 
 fn tracked() -> TrackedContainers {
     let outputs = settings(&["etcd://h/registrator"]).outputs_of("host1");
-    TrackedContainers::new(Frame { outputs, corpses: Some(30_000), ..Frame::default() })
+    TrackedContainers::new(Frame { outputs, failed_retention: Some(30_000), ..Frame::default() })
 }
 
 /// Returns a container with the same key as all others. A higher port means a later start.

@@ -12,7 +12,7 @@ use crate::address;
 
 fn frame(outputs: Vec<Output>) -> Frame {
     let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
-    Frame { rules: Rules::default(), host, outputs, corpses: None }
+    Frame { rules: Rules::default(), host, outputs, failed_retention: None }
 }
 
 fn output(format: Format, prefix: &str) -> Output {

@@ -110,7 +110,7 @@ async fn every_registered_address_accepts_connections() {
         (&["-ip=::1"], &["six"], "[::1]:"),
         (&["-internal", "-ip-family=ipv6"], &["four", "other", "six"], &format!("[{subnet}")),
     ] {
-        let preview = Preview::of("unix:///var/run/docker.sock", &[], arguments);
+        let preview = Preview::run("unix:///var/run/docker.sock", &[], arguments);
         // Other containers may run on this engine.
         let ours = preview
             .keys

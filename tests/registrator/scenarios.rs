@@ -23,7 +23,7 @@ pub struct Preview {
 
 impl Preview {
     /// Runs the registrator through the command `wrapper`, which may be empty.
-    pub fn of(docker: &str, wrapper: &[&str], arguments: &[&str]) -> Self {
+    pub fn run(docker: &str, wrapper: &[&str], arguments: &[&str]) -> Self {
         let output = Command::new("env")
             .args(wrapper)
             .args([env!("CARGO_BIN_EXE_quorate-registrator"), "-dry-run", "-host-name=host1"])
@@ -79,7 +79,7 @@ impl Docker {
     }
 
     fn preview_in(&self, wrapper: &[&str], arguments: &[&str]) -> Preview {
-        tokio::task::block_in_place(|| Preview::of(&self.engine.host(), wrapper, arguments))
+        tokio::task::block_in_place(|| Preview::run(&self.engine.host(), wrapper, arguments))
     }
 }
 

@@ -135,7 +135,7 @@ pub(super) fn flag_names() -> Rule {
 pub(super) fn flags_allowed(refused: &Refused) -> Rule {
     rule(
         format!("self.all(flag, !(flag in {}))", list(refused.flags)),
-        format!("each of these flags {}; remove it: {}", refused.why, refused.flags.join(", ")),
+        format!("each of these flags {}; remove it: {}", refused.reason, refused.flags.join(", ")),
     )
 }
 

@@ -28,7 +28,7 @@ pub struct PinnedDefaults {
 
 impl PinnedDefaults {
     /// Returns the defaults for a new cluster.
-    pub fn of_new_cluster() -> Self {
+    pub fn for_new_cluster() -> Self {
         let (mode, retention) = COMPACTION;
         Self {
             version: DEFAULT_VERSION.to_owned(),
@@ -38,19 +38,19 @@ impl PinnedDefaults {
 
     /// Returns the values for a migrated cluster. The compaction settings of the source members cannot be
     /// read, so all history is kept.
-    pub fn of_join(join: &Join) -> Self {
+    pub fn from_join(join: &Join) -> Self {
         Self { version: join.version.to_string(), compaction: None }
     }
 
     /// Returns the values of a spec that has already been completed.
-    pub fn of_spec(spec: &EtcdClusterSpec) -> Self {
+    pub fn from_spec(spec: &EtcdClusterSpec) -> Self {
         let version = spec.version.as_deref().unwrap_or(DEFAULT_VERSION);
         let EtcdSpec(options) = spec.etcd.clone().unwrap_or_default();
-        Self::of_members(version, &options)
+        Self::from_members(version, &options)
     }
 
     /// Returns the values of members that were created with the given version and options.
-    pub fn of_members(version: impl ToString, options: &EtcdOptions) -> Self {
+    pub fn from_members(version: impl ToString, options: &EtcdOptions) -> Self {
         let compaction = options
             .auto_compaction_mode
             .clone()
@@ -61,7 +61,7 @@ impl PinnedDefaults {
 
 /// Returns the defaults for a new cluster that can only run the `offered` versions of etcd.
 pub fn defaults_among(offered: impl IntoIterator<Item = EtcdVersion>) -> PinnedDefaults {
-    let mut defaults = PinnedDefaults::of_new_cluster();
+    let mut defaults = PinnedDefaults::for_new_cluster();
     if let Some(version) = default_among(offered) {
         defaults.version = version.to_string();
     }
@@ -75,7 +75,7 @@ pub fn known_good_defaults(
     members: impl IntoIterator<Item = PinnedDefaults>,
 ) -> Option<PinnedDefaults> {
     let known_good = record.known_good.as_ref()?;
-    let defaults = PinnedDefaults::of_members(known_good.version, &known_good.options);
+    let defaults = PinnedDefaults::from_members(known_good.version, &known_good.options);
     members.into_iter().find(|member| *member == defaults)
 }
 
@@ -118,8 +118,8 @@ mod tests {
             (spec.version.unwrap(), spec.etcd.map(|EtcdSpec(etcd)| etcd))
         };
         let new = (DEFAULT_VERSION.to_owned(), Some(compacting("periodic", "1h")));
-        assert_eq!(completed(PinnedDefaults::of_new_cluster()), new);
-        let plain = PinnedDefaults::of_members("3.5.35", &EtcdOptions::default());
+        assert_eq!(completed(PinnedDefaults::for_new_cluster()), new);
+        let plain = PinnedDefaults::from_members("3.5.35", &EtcdOptions::default());
         assert_eq!(
             completed(plain),
             ("3.5.35".to_owned(), None),
@@ -127,7 +127,7 @@ mod tests {
         );
         let by_revision = compacting("revision", "1000");
         assert_eq!(
-            completed(PinnedDefaults::of_members("3.7.3", &by_revision)),
+            completed(PinnedDefaults::from_members("3.7.3", &by_revision)),
             ("3.7.3".to_owned(), Some(by_revision))
         );
     }
@@ -135,9 +135,9 @@ mod tests {
     #[test]
     fn the_known_good_values_last_until_no_member_has_them() {
         let options = EtcdOptions::default();
-        let old = PinnedDefaults::of_members("3.6.18", &options);
-        let upgraded = PinnedDefaults::of_members("3.7.5", &options);
-        let compacted = PinnedDefaults::of_members("3.6.18", &compacting("revision", "1000"));
+        let old = PinnedDefaults::from_members("3.6.18", &options);
+        let upgraded = PinnedDefaults::from_members("3.7.5", &options);
+        let compacted = PinnedDefaults::from_members("3.6.18", &compacting("revision", "1000"));
         let known_good =
             quorate_plan::Configuration { version: "3.6.18".parse().unwrap(), options, pod: None };
         let record = ConfigurationRecord { known_good: Some(Box::new(known_good)), ..Default::default() };
@@ -158,7 +158,7 @@ mod tests {
             EtcdOptions { auto_compaction_mode: Some("periodic".into()), ..EtcdOptions::default() },
         ] {
             spec.etcd = Some(EtcdSpec(etcd));
-            assert_eq!(spec.completed(PinnedDefaults::of_new_cluster()), spec);
+            assert_eq!(spec.completed(PinnedDefaults::for_new_cluster()), spec);
         }
     }
 }

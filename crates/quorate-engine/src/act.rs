@@ -76,7 +76,7 @@ pub(super) async fn run_step<P: Platform>(
                 None => platform.reserve(name, *serial, config, admission.as_ref()).await,
             }
         }
-        Step::Adopt { name, alone: is_sole_volume, transport } => {
+        Step::Adopt { name, is_sole_volume, transport } => {
             let config = configuration::for_volume(world, name, transport.clone());
             platform.adopt(name, *is_sole_volume, &config).await
         }

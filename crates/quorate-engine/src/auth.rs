@@ -50,9 +50,9 @@ struct CachedStore {
 impl CachedStore {
     fn is_recent(&self, world: &World, raft_index: u64) -> bool {
         let max_age = if self.store.enabled {
-            MAX_AGE.min(world.policy.compare)
+            MAX_AGE.min(world.policy.comparison_interval)
         } else {
-            world.policy.compare
+            world.policy.comparison_interval
         };
         raft_index == self.quiet_index || self.at.elapsed() < max_age
     }
@@ -199,7 +199,7 @@ pub(super) fn password_for(
     }
 
     let generation = creations::generation(world.auth.as_deref()?, user);
-    Some(admin.of_user(user, generation))
+    Some(admin.derive_for_user(user, generation))
 }
 
 async fn read(

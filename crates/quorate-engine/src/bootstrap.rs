@@ -43,7 +43,7 @@ mod tests {
     fn members_are_queried_once_all_run_or_one_has_waited() {
         let start = Timestamp::UNIX_EPOCH;
         let running = Process::Running { since: start };
-        let blocked = Process::Blocked { why: String::new(), at: start };
+        let blocked = Process::Blocked { reason: String::new(), at: start };
         for (other, now, expected) in [
             (&Process::NotStarted, start, true),
             (&blocked, start, true),

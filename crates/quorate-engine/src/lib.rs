@@ -130,7 +130,7 @@ pub struct Pass {
     /// The attempted steps, in order. Only the last one can have failed.
     pub outcomes: Vec<Outcome>,
     /// How long to wait before the next reconcile pass, unless something changes.
-    pub rest: Duration,
+    pub requeue_after: Duration,
 }
 
 /// Returns the decision as the status shows it: a wait, if a step failed. A deferral is normal, and shows no error.
@@ -224,8 +224,8 @@ impl<P: Platform> Engine<P> {
     /// polled, because no watch reports an election.
     async fn until_due(&self, delay: Duration) {
         let due = Instant::now() + delay;
-        while self.settled && Instant::now() + self.policy.glance < due {
-            tokio::time::sleep(self.policy.glance).await;
+        while self.settled && Instant::now() + self.policy.leader_check_interval < due {
+            tokio::time::sleep(self.policy.leader_check_interval).await;
             // Boxed, so that the future of an idle cluster does not reserve memory for the call.
             if !Box::pin(self.leader_unchanged()).await {
                 return;
@@ -287,7 +287,7 @@ impl<P: Platform> Engine<P> {
         }
 
         let delay = self.until_publishable(&status).map_or(idle_time, |delay| delay.min(idle_time));
-        Ok(Pass { status, decision: ruling.decision, outcomes, rest: delay })
+        Ok(Pass { status, decision: ruling.decision, outcomes, requeue_after: delay })
     }
 
     /// Runs [`Platform::ensure`], the first stage of a reconcile pass. Returns the parts of the spec that

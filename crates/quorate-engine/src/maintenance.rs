@@ -62,7 +62,7 @@ impl Maintenance {
             *self = Self { cluster: world.record.cluster_id, ..Self::default() };
         }
 
-        if self.sampled_at.is_none_or(|at| at.elapsed() >= world.policy.sample) {
+        if self.sampled_at.is_none_or(|at| at.elapsed() >= world.policy.sample_interval) {
             Box::pin(self.sample(world, clients)).await;
         }
 

@@ -58,9 +58,13 @@ impl Clients {
         let client = self.get(&member.name)?.clone();
 
         let was_serving = self.serving.as_ref().is_none_or(|serving| serving.contains(&member.name));
-        let is_host_healthy = hosts.iter().all(|host| host.name != member.node || host.trouble.is_none());
+        let is_host_healthy = hosts.iter().all(|host| host.name != member.node || host.problem.is_none());
         let should_respond = self.cluster_id.is_some() && was_serving && is_host_healthy;
-        Some(if should_respond { client.patient() } else { client })
+        Some(if should_respond {
+            client.with_long_deadlines()
+        } else {
+            client
+        })
     }
 
     /// Returns whether the clients belong to a cluster that has been replaced by the cluster `cluster_id`.
@@ -155,7 +159,7 @@ impl Clients {
             .iter()
             .filter_map(|member| member.report.as_ref().zip(self.get(&member.name)));
         let source_members = world
-            .old
+            .source_members
             .iter()
             .zip(&self.source_clients)
             .filter_map(|(member, client)| Some((member.report.as_ref()?, client)));
@@ -167,7 +171,7 @@ impl Clients {
         let all_use_tls = self
             .by_name
             .values()
-            .all(|(endpoint, _)| Scheme::of(&endpoint.client_url) == Scheme::Https);
+            .all(|(endpoint, _)| Scheme::from_url(&endpoint.client_url) == Scheme::Https);
         if all_use_tls && let Some(user) = self.http.credentials().user() {
             return Some(user);
         }
@@ -205,12 +209,12 @@ pub async fn observe_world(
     let is_formed = observed.record.cluster_id.is_some();
     let is_starting = !is_formed && bootstrap::is_starting(&members, jiff::Timestamp::now());
 
-    let mut silent = BTreeMap::new();
+    let mut unresponsive = BTreeMap::new();
     if !is_starting {
         let next = successor.as_mut().and_then(|successor| successor.member.as_mut());
         let queried = members.iter_mut().chain(next).collect();
         let version = observed.desired.version;
-        silent =
+        unresponsive =
             query_members(clients, queried, &observed.hosts, &observed.ready_by_kubelet, version, is_formed)
                 .await;
     }
@@ -236,10 +240,11 @@ pub async fn observe_world(
 
     let membership = match (list, observed.record.cluster_id) {
         (Some(list), _) => Membership::Known(list),
-        (None, Some(id)) => membership(clients, &members, &observed.hosts, &silent, id).await,
-        (None, None) => {
-            Membership::Unknown { why: "the cluster has not formed yet".into(), hearsay: Vec::new() }
-        }
+        (None, Some(id)) => membership(clients, &members, &observed.hosts, &unresponsive, id).await,
+        (None, None) => Membership::Unknown {
+            reason: "the cluster has not formed yet".into(),
+            unconfirmed_members: Vec::new(),
+        },
     };
 
     let missing_role = missing_role(clients, &members, divergence.as_ref());
@@ -253,8 +258,8 @@ pub async fn observe_world(
         desired: observed.desired,
         record: observed.record,
         members,
-        old,
-        silent,
+        source_members: old,
+        unresponsive,
         missing_role,
         membership,
         certificates: observed.certificates,
@@ -404,7 +409,7 @@ async fn membership(
             continue;
         };
         let client = if is_ready(member, expected) {
-            client.patient()
+            client.with_long_deadlines()
         } else {
             client
         };
@@ -428,7 +433,7 @@ async fn membership(
         }
     }
 
-    Membership::Unknown { why: reason, hearsay: unconfirmed_members(clients, members, hosts).await }
+    Membership::Unknown { reason, unconfirmed_members: unconfirmed_members(clients, members, hosts).await }
 }
 
 /// Builds a member list from the admitted members and their reports. This is the fallback when etcd serves
@@ -482,7 +487,7 @@ async fn unconfirmed_members(clients: &Clients, members: &[Member], hosts: &[Hos
 
 /// Returns whether nothing on a member's machine has responded in this pass, so that another call would only time out.
 fn is_machine_silent(member: &Member, hosts: &[Host]) -> bool {
-    let has_trouble = hosts.iter().any(|host| host.name == member.node && host.trouble.is_some());
+    let has_trouble = hosts.iter().any(|host| host.name == member.node && host.problem.is_some());
     has_trouble && !member.supervisor_responded && member.report.is_none()
 }
 
@@ -514,7 +519,7 @@ mod tests {
         let url = format!("http://{}", listener.local_addr().unwrap());
         let endpoint = Endpoint { client_url: url.clone(), peer_url: url, metrics_url: None };
         let name = MemberName("a".to_owned());
-        let mut clients = Clients::new(Arc::new(Metrics::of_operator()));
+        let mut clients = Clients::new(Arc::new(Metrics::for_operator()));
         clients.sync_endpoints(
             &BTreeMap::from([(name.clone(), endpoint)]),
             Credentials::default(),

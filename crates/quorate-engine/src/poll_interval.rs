@@ -22,16 +22,16 @@ impl PollInterval {
                 *self = Self::default();
                 Duration::ZERO
             }
-            Decision::Wait { again, .. } => {
+            Decision::Wait { requeue_after, .. } => {
                 let delay = FIRST_INTERVAL.mul_f64(1.5_f64.powi(self.waits.min(20).cast_signed()));
                 *self = Self { waits: self.waits + 1, settled_since: None };
-                delay.min(*again)
+                delay.min(*requeue_after)
             }
             Decision::Settled => {
                 self.waits = 0;
                 // Back off by elapsed time rather than by count, because events trigger passes in bursts.
                 let settled_for = self.settled_since.get_or_insert_with(Instant::now).elapsed();
-                settled_for.max(policy.rest).min(policy.longest_rest)
+                settled_for.max(policy.resync_interval).min(policy.max_resync_interval)
             }
         }
     }
@@ -51,7 +51,7 @@ mod tests {
             on: WaitingOn::Quorum,
             operation: None,
             reason: String::new(),
-            again: Duration::from_secs(1),
+            requeue_after: Duration::from_secs(1),
         };
         let operation = Operation { kind: OperationKind::ScaleOut, member: None, since: None };
         let act = Decision::Act { steps: Vec::new(), operation, reason: String::new(), gives_up: None };

@@ -15,7 +15,7 @@ pub(super) fn add_drains(world: &mut World, outcomes: &[Outcome], now: Timestamp
     for member in &mut world.members {
         let drain = Step::Drain { name: member.name.clone() };
         if outcomes.iter().any(|outcome| outcome.step == drain && outcome.error.is_none()) {
-            member.draining = Some(Draining { since: now, spread: None });
+            member.draining = Some(Draining { since: now, propagated_at: None });
             has_drained = true;
         }
     }
@@ -31,7 +31,7 @@ impl<P: Platform> Engine<P> {
         };
 
         let drains = world.members.iter_mut().filter_map(|member| member.draining.as_mut());
-        for spread in drains.filter_map(|drain| drain.spread.as_mut()) {
+        for spread in drains.filter_map(|drain| drain.propagated_at.as_mut()) {
             *spread = published.max(*spread);
         }
     }

@@ -140,7 +140,7 @@ impl<P: Platform> Engine<P> {
                 *failures = 0;
                 last_error.settle();
                 driver.end(&self.platform, Ok(&pass))?;
-                return ControlFlow::Continue(pass.rest);
+                return ControlFlow::Continue(pass.requeue_after);
             }
             Err(error) => error,
         };

@@ -51,10 +51,12 @@ impl Responses {
             .find(|(member, _)| member.report.as_ref().is_some_and(|report| report.ready))?;
         let advertised = client.client_urls().await.ok()?;
 
-        let scheme = Scheme::of(&serving.client_url);
+        let scheme = Scheme::from_url(&serving.client_url);
         let urls = advertised
             .into_iter()
-            .filter(|(id, url)| missing.contains(id) && Scheme::of(url) == scheme && !self.has_queried(url))
+            .filter(|(id, url)| {
+                missing.contains(id) && Scheme::from_url(url) == scheme && !self.has_queried(url)
+            })
             .map(|(_, url)| url);
         Some(urls.collect())
     }

@@ -148,7 +148,7 @@ async fn a_delayed_status_is_published_when_it_is_due() {
     engine.publish(grown.clone()).await.unwrap();
     assert_eq!(engine.published.as_ref(), Some(&first));
     let delay = engine.until_publishable(&grown).unwrap();
-    assert_eq!(elapsed + delay, policy.sizes);
+    assert_eq!(elapsed + delay, policy.size_update_interval);
     tokio::time::advance(delay).await;
     engine.publish(grown.clone()).await.unwrap();
     assert_eq!(engine.published.as_ref(), Some(&grown));
@@ -185,7 +185,7 @@ async fn a_new_decision_is_rate_limited_but_new_losses_are_not() {
     let mut engine = Engine::new(EmptyPlatform::default(), policy, Arc::default(), None);
     let Pass { mut status, decision, .. } = engine.pass().await.unwrap();
     assert_eq!(status.decision.take().unwrap().steps[0].step, decision.steps()[0].kind());
-    assert_eq!(engine.until_publishable(&status), Some(policy.words));
+    assert_eq!(engine.until_publishable(&status), Some(policy.message_update_interval));
     status.losses = Some(Default::default());
     engine.publish(status.clone()).await.unwrap();
     assert_eq!(engine.published, Some(status));
@@ -199,7 +199,7 @@ async fn a_new_decision_is_rate_limited_but_new_losses_are_not() {
 
 #[tokio::test(start_paused = true)]
 async fn the_metrics_expire_during_a_pass_that_hangs() {
-    let metrics = Metrics::default().of_cluster("", "demo");
+    let metrics = Metrics::default().for_cluster("", "demo");
     let mut engine = Engine::new(EmptyPlatform::default(), Policy::default(), Arc::clone(&metrics), None);
     let is_observed = || metrics.render().unwrap().contains("quorate_cluster_has_leader{");
     engine.pass().await.unwrap();
@@ -220,7 +220,7 @@ async fn a_step_that_only_needs_a_later_attempt_fails_after_the_limit() {
             class: Class::RetryAfter(Duration::ZERO),
             code: code.map(Into::into),
             message: String::new(),
-            why: "",
+            reason: "",
         })
     };
     let cases = [

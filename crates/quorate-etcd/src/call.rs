@@ -22,7 +22,7 @@ pub enum Call {
     /// Cluster.MemberList, linearizable.
     Members,
     /// `GET /members` at the peer URL.
-    Hearsay,
+    UnconfirmedMembers,
     /// Maintenance.Hash.
     Hash,
     /// Maintenance.HashKV.
@@ -78,7 +78,7 @@ impl Call {
         Call::Leases,
         Call::LeaseTime,
         Call::Members,
-        Call::Hearsay,
+        Call::UnconfirmedMembers,
         Call::Hash,
         Call::HashKv,
         Call::Version,
@@ -130,7 +130,7 @@ impl Call {
             Call::Leases => read("leases", "list the leases", 5_000),
             Call::LeaseTime => read("lease_time", "read the TTL of a lease", 5_000),
             Call::Members => read("members", "read the member list", 2_000),
-            Call::Hearsay => read("hearsay", "read the member list from the peer endpoint", 1_500),
+            Call::UnconfirmedMembers => read("hearsay", "read the member list from the peer endpoint", 1_500),
             // These two read the whole database.
             Call::Hash => read("hash", "read the database", 30_000),
             Call::HashKv => read("hash_kv", "hash the keys", 30_000),

@@ -109,11 +109,11 @@ pub struct Row {
     /// The class of a matching failure.
     pub class: Class,
     /// The cause and any remedy, appended to the error message.
-    pub why: &'static str,
+    pub reason: &'static str,
 }
 
 const fn row(scope: Scope, sign: ErrorPattern, class: Class, reason: &'static str) -> Row {
-    Row { scope, sign, class, why: reason }
+    Row { scope, sign, class, reason }
 }
 
 const fn after(millis: u64) -> Class {

@@ -41,7 +41,7 @@ pub type Observer = Arc<dyn Fn(Call, Duration, Option<&Class>) + Send + Sync>;
 pub struct MemberClient {
     pub(super) inner: Arc<Inner>,
     /// The shortest deadline of any call.
-    patience: Duration,
+    min_deadline: Duration,
 }
 
 pub(super) struct Inner {
@@ -63,16 +63,16 @@ impl MemberClient {
     /// Creates a client of the member at `endpoint`, without connecting.
     pub fn new(endpoint: Endpoint, http: Http, observer: Option<Observer>) -> Self {
         let inner = Arc::new(Inner { endpoint, http, observer, connection: OnceCell::new() });
-        Self { inner, patience: Duration::ZERO }
+        Self { inner, min_deadline: Duration::ZERO }
     }
 
     pub(super) fn deadline(&self, call: Call) -> Duration {
-        call.deadline().max(self.patience)
+        call.deadline().max(self.min_deadline)
     }
 
     /// Creates a client of another member, with the same credentials.
     #[must_use]
-    pub fn of_other(&self, client_url: &str) -> Self {
+    pub fn with_client_url(&self, client_url: &str) -> Self {
         Self::new(Endpoint::at(client_url), self.inner.http.clone(), None)
     }
 
@@ -148,11 +148,11 @@ impl MemberClient {
             db_size: status.db_size(),
             db_size_in_use: status.raft_used_db_size(),
             version: status.version().to_owned(),
-            storage: Minor::of(status.storage_version()),
+            storage: Minor::from_version(status.storage_version()),
             downgrade: status
                 .downgrade_info()
                 .filter(|info| info.enabled())
-                .and_then(|info| Minor::of(info.target_version())),
+                .and_then(|info| Minor::from_version(info.target_version())),
             cluster_version: None,
             raft_snapshots: None,
             revision,
@@ -407,8 +407,8 @@ impl MemberClient {
 
     /// Returns a client on the same connection that waits at least [`PATIENCE`] for each response. It is for commands, and for
     /// members that have responded so far.
-    pub fn patient(self) -> Self {
-        Self { patience: PATIENCE, ..self }
+    pub fn with_long_deadlines(self) -> Self {
+        Self { min_deadline: PATIENCE, ..self }
     }
 }
 

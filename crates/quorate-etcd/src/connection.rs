@@ -79,7 +79,7 @@ impl Connection {
         let endpoint = endpoint(client_url)?;
 
         // etcd-client's balanced channel is avoided, because it backs off and hides that a member is down.
-        let channel = match (Scheme::of(client_url), &credentials.client) {
+        let channel = match (Scheme::from_url(client_url), &credentials.client) {
             (Scheme::Https, Some(config)) => {
                 let connector = secured(speaking_h2(config), credentials.names.client.as_ref());
                 endpoint.connect_with_connector_lazy(connector)

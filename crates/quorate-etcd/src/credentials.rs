@@ -48,7 +48,7 @@ pub enum CredentialsError {
 impl Credentials {
     /// Replaces the login with the admin user and `password`, or removes the login if `password` is `None`.
     pub fn with_password(self, password: Option<Password>) -> Self {
-        Self { login: password.map(Login::of_admin), ..self }
+        Self { login: password.map(Login::for_admin), ..self }
     }
 
     /// Returns the same credentials with a login that does not share its auth token, for use with another cluster.

@@ -11,7 +11,7 @@ use super::{
 
 /// A failed call to a member, with its cause and class.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("cannot {call} via {member}: {}: {why}", self.detail())]
+#[error("cannot {call} via {member}: {}: {reason}", self.detail())]
 pub struct Failure {
     /// The call that failed.
     pub call: Call,
@@ -24,7 +24,7 @@ pub struct Failure {
     /// The message from etcd or the transport, without the `etcdserver: ` prefix.
     pub message: String,
     /// The likely cause and any remedy.
-    pub why: &'static str,
+    pub reason: &'static str,
 }
 
 impl Failure {
@@ -35,7 +35,7 @@ impl Failure {
             RawError::Said { code, message } => (Some(code), strip_component(message).to_owned()),
             _ => (None, message),
         };
-        Self { call, member: member.to_owned(), class: row.class, code, message, why: row.why }
+        Self { call, member: member.to_owned(), class: row.class, code, message, reason: row.reason }
     }
 
     /// Returns whether etcd's authentication denied the call.
@@ -57,7 +57,7 @@ impl Failure {
     /// then fall back to the endpoints that need no login.
     pub(super) fn after_failed_login(self, reason: &str) -> Self {
         let message = format!("the login failed: {reason}");
-        Self { code: None, message, why: "only a voter that has a quorum can check a password", ..self }
+        Self { code: None, message, reason: "only a voter that has a quorum can check a password", ..self }
     }
 
     /// Creates the failure for a call that exceeded its deadline.
@@ -91,7 +91,7 @@ impl Failure {
     pub(super) fn bad_url(call: Call, member: &str, error: &dyn Error) -> Self {
         let reason = "the member URL is not usable";
         let message = chain(error);
-        Self { call, member: member.to_owned(), class: Class::Broken, code: None, message, why: reason }
+        Self { call, member: member.to_owned(), class: Class::Broken, code: None, message, reason }
     }
 
     /// Converts an error of etcd-client.

@@ -77,7 +77,7 @@ impl Login {
     }
 
     /// Creates a login for the admin user that Quorate manages.
-    pub fn of_admin(password: Password) -> Self {
+    pub fn for_admin(password: Password) -> Self {
         Self::new(ADMIN, password)
     }
 

@@ -18,8 +18,14 @@ impl MemberClient {
     /// # Errors
     /// Fails if the peer URL does not return a member list.
     pub async fn unconfirmed_members(&self) -> Result<Vec<Listed>> {
-        self.get(Call::Hearsay, Side::Peer, &self.inner.endpoint.peer_url, "members", parse_members)
-            .await
+        self.get(
+            Call::UnconfirmedMembers,
+            Side::Peer,
+            &self.inner.endpoint.peer_url,
+            "members",
+            parse_members,
+        )
+        .await
     }
 
     /// Returns the cluster version according to this member.
@@ -183,8 +189,14 @@ impl MemberClient {
             return self.identity(Call::Status, response.header()).map(|(id, ..)| id);
         }
 
-        self.get(Call::Hearsay, Side::Peer, &self.inner.endpoint.peer_url, "members", parse_cluster_id)
-            .await
+        self.get(
+            Call::UnconfirmedMembers,
+            Side::Peer,
+            &self.inner.endpoint.peer_url,
+            "members",
+            parse_cluster_id,
+        )
+        .await
     }
 
     /// Returns the alarm in a `/health` response such as `{"health":"false","reason":"ALARM NOSPACE"}`.
@@ -264,7 +276,7 @@ fn parse_cluster_version(reply: &Reply) -> std::result::Result<Minor, String> {
     let Some(version) = body.get("etcdcluster").and_then(|version| version.as_str()) else {
         return Err("the response has no cluster version".to_owned());
     };
-    Minor::of(version).ok_or_else(|| format!("unrecognized cluster version {version:?}"))
+    Minor::from_version(version).ok_or_else(|| format!("unrecognized cluster version {version:?}"))
 }
 
 fn parse_cluster_id(reply: &Reply) -> std::result::Result<ClusterId, String> {

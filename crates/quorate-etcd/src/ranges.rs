@@ -48,14 +48,14 @@ pub struct KeyRange {
 
 impl KeyRange {
     /// Returns the range of the keys that start with `prefix`.
-    pub fn of_prefix(prefix: &[u8]) -> Self {
+    pub fn from_prefix(prefix: &[u8]) -> Self {
         // etcd rejects the empty key.
         let start = if prefix.is_empty() { vec![0] } else { prefix.to_vec() };
         Self { start, end: end_of_prefix(prefix.to_vec()) }
     }
 
     /// Returns the range that contains only `key`.
-    pub fn of_key(key: &[u8]) -> Self {
+    pub fn from_key(key: &[u8]) -> Self {
         Self { start: key.to_vec(), end: [key, &[0]].concat() }
     }
 
@@ -199,6 +199,6 @@ fn the_range_of_a_prefix_ends_after_its_last_key() {
         (b"", b"\0", b"\0"),
     ];
     for (prefix, start, end) in cases {
-        assert_eq!(KeyRange::of_prefix(prefix), KeyRange { start: start.to_vec(), end: end.to_vec() });
+        assert_eq!(KeyRange::from_prefix(prefix), KeyRange { start: start.to_vec(), end: end.to_vec() });
     }
 }

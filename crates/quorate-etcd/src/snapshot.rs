@@ -142,7 +142,7 @@ impl Snapshot {
 
     /// Returns the SHA-256 of all received bytes, as `sha256sum` prints it for the file.
     pub fn sha256(self) -> String {
-        self.checksum.of_all()
+        self.checksum.into_file_hash()
     }
 
     async fn receive(&mut self) -> Result<Option<SnapshotResponse>, Failure> {
@@ -181,7 +181,7 @@ impl Checksum {
     }
 
     /// Returns the hexadecimal SHA-256 of all bytes, including the trailing checksum.
-    pub fn of_all(mut self) -> String {
+    pub fn into_file_hash(mut self) -> String {
         self.database.update(&self.tail);
 
         let mut hex = String::new();
@@ -293,8 +293,8 @@ mod tests {
                     && !sum(&with_checksum[..with_checksum.len() - 1], size).fits()
             );
         }
-        let all = sum(&with_checksum, 9).of_all();
-        assert!(all.len() == 64 && all == sum(&with_checksum, 100).of_all(), "{all}");
+        let all = sum(&with_checksum, 9).into_file_hash();
+        assert!(all.len() == 64 && all == sum(&with_checksum, 100).into_file_hash(), "{all}");
         assert!(!Checksum::default().fits(), "empty input is not a snapshot");
     }
 }

@@ -30,7 +30,7 @@ pub fn authority_files(side: Side) -> [&'static str; 2] {
 
 impl Access {
     /// Returns the Secrets or directories that the spec names, each with the file names to read from it.
-    pub fn places(spec: &JoinSpec) -> Vec<(&JoinSecret, &'static [&'static str])> {
+    pub fn secrets(spec: &JoinSpec) -> Vec<(&JoinSecret, &'static [&'static str])> {
         let mut places = Vec::new();
         if let Some(tls) = &spec.tls {
             places.push((tls, TLS.as_slice()));
@@ -53,7 +53,7 @@ impl Access {
     ///
     /// # Errors
     /// Returns an error if a directory or a file cannot be read, or if a directory lacks its main file.
-    pub fn of_hosts(settings: &HostSettings) -> Result<Self, JoinError> {
+    pub fn from_host_settings(settings: &HostSettings) -> Result<Self, JoinError> {
         let spec =
             JoinSpec { endpoints: Vec::new(), tls: settings.tls.clone(), login: settings.login.clone() };
         let access = Self::read(&spec, "EtcdHosts")?;
@@ -71,7 +71,7 @@ impl Access {
     /// `field` is the part of the manifest that errors refer to.
     fn read(spec: &JoinSpec, field: &str) -> Result<Self, JoinError> {
         let mut access = Self::default();
-        for (location, names) in Self::places(spec) {
+        for (location, names) in Self::secrets(spec) {
             let dir = location.folder.as_ref().ok_or_else(|| {
                 JoinError(format!("{field}: secretName is only supported on Kubernetes; set folder"))
             })?;
@@ -140,7 +140,7 @@ impl Access {
     }
 
     fn issue_tls_config(&self, side: Side) -> Option<Arc<ClientConfig>> {
-        let authorities = Authorities::of(&self.authorities(side).ok()?);
+        let authorities = Authorities::from_entries(&self.authorities(side).ok()?);
         let request = Request { common_name: OPERATOR.to_owned(), names: Vec::new() };
         let leaf = authorities
             .issuer()?

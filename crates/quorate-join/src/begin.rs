@@ -80,7 +80,7 @@ impl Joiner<'_> {
             .collect();
         let trusted_cas = authorities
             .values()
-            .flat_map(|files| Authorities::of(files).observed().trusted())
+            .flat_map(|files| Authorities::from_entries(files).observed().trusted())
             .collect();
         let join = Join {
             cluster_id: source.cluster_id,

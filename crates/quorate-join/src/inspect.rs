@@ -49,7 +49,7 @@ impl Inspection {
     /// # Errors
     /// Returns an error if an endpoint is unreachable, the endpoints belong to different clusters, the
     /// cluster has no quorum, or the provided user lacks the root role.
-    pub async fn of(endpoints: &[String], access: &Access) -> Result<Self, JoinError> {
+    pub async fn run(endpoints: &[String], access: &Access) -> Result<Self, JoinError> {
         let http = Http::with(access.credentials()?);
         let responses = join_all(endpoints.iter().map(|url| query_status(url, &http)))
             .await
@@ -62,8 +62,8 @@ impl Inspection {
         let has_peer_tls = members
             .iter()
             .flat_map(|member| &member.listed.peer_urls)
-            .any(|url| Scheme::of(url) == Scheme::Https);
-        let tls = Sides { client: Scheme::of(url) == Scheme::Https, peer: has_peer_tls };
+            .any(|url| Scheme::from_url(url) == Scheme::Https);
+        let tls = Sides { client: Scheme::from_url(url) == Scheme::Https, peer: has_peer_tls };
 
         let mut obstacles = obstacles(&members);
         obstacles.extend(access_obstacles(&members, tls, access).await);
@@ -116,7 +116,7 @@ fn is_loopback_url(url: &str) -> bool {
 }
 
 async fn query_status(url: &str, http: &Http) -> Result<(MemberClient, Report), JoinError> {
-    let client = MemberClient::new(Endpoint::at(url), http.clone(), None).patient();
+    let client = MemberClient::new(Endpoint::at(url), http.clone(), None).with_long_deadlines();
     match client.report_of_ready().await {
         Ok(report) => Ok((client, report)),
         Err(failure) => Err(JoinError(format!("cannot reach etcd at {url}: {}", failure.message))),
@@ -158,7 +158,7 @@ async fn find_members(
 
     // With fewer endpoints than members, an endpoint may be a Service that routes to any member.
     let responses = if responses.len() >= list.len() { responses } else { &[] };
-    let scheme = Scheme::of(&client.endpoint().client_url);
+    let scheme = Scheme::from_url(&client.endpoint().client_url);
     let lookups = list
         .into_iter()
         .map(|listed| find_member(listed, &advertised, responses, scheme, http));
@@ -176,7 +176,7 @@ async fn find_member(
     http: &Http,
 ) -> Inspected {
     let reaches_member = |(client, report): &(MemberClient, Report)| {
-        report.id == listed.id && Scheme::of(&client.endpoint().client_url) == scheme
+        report.id == listed.id && Scheme::from_url(&client.endpoint().client_url) == scheme
     };
 
     let mut response = responses.iter().find(|candidate| reaches_member(candidate)).cloned();
@@ -230,7 +230,7 @@ fn obstacles(members: &[Inspected]) -> Vec<String> {
     let schemes: BTreeSet<_> = members
         .iter()
         .flat_map(|member| &member.listed.peer_urls)
-        .map(|url| Scheme::of(url).name())
+        .map(|url| Scheme::from_url(url).name())
         .collect();
     if schemes.len() > 1 {
         obstacles.push("only some peer URLs use TLS: finish the change of peer TLS first".into());
@@ -268,10 +268,10 @@ async fn check_connectivity(
 
     // A missing CA is reported once for the cluster, not again for each member.
     let checks_peer_port =
-        Scheme::of(&endpoint.peer_url) == Scheme::Http || http.credentials().peer.is_some();
+        Scheme::from_url(&endpoint.peer_url) == Scheme::Http || http.credentials().peer.is_some();
     let checks_client_port = http.credentials().client.is_some();
 
-    let client = MemberClient::new(endpoint, http.clone(), None).patient();
+    let client = MemberClient::new(endpoint, http.clone(), None).with_long_deadlines();
     let (as_peer, as_client) = tokio::join!(client.unconfirmed_members(), client.cluster_version());
     let failure = match (as_peer, as_client) {
         (Err(failure), _) if checks_peer_port => failure,

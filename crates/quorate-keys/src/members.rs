@@ -28,7 +28,7 @@ impl Members {
     /// Fails if no member serves a linearizable read.
     pub async fn connect(clients: Vec<MemberClient>) -> Result<Self, KeysError> {
         let mut members = Self { clients, preferred: Cell::new(0), id: ClusterId(0) };
-        let range = KeyRange::of_key(&[0]);
+        let range = KeyRange::from_key(&[0]);
         let (id, ..) = members.call(async |client| client.page(&range, 0, 1).await).await?;
         members.id = id;
         Ok(members)
@@ -44,7 +44,7 @@ impl Members {
     /// # Errors
     /// Fails if no member responds.
     pub async fn revision(&self) -> Result<i64, KeysError> {
-        let (revision, _) = self.page(&KeyRange::of_key(&[0]), 0, 1).await?;
+        let (revision, _) = self.page(&KeyRange::from_key(&[0]), 0, 1).await?;
         Ok(revision)
     }
 
@@ -53,7 +53,7 @@ impl Members {
     /// # Errors
     /// Fails if no member responds.
     pub async fn retains(&self, revision: i64) -> Result<bool, KeysError> {
-        match self.page(&KeyRange::of_key(&[0]), revision, 1).await {
+        match self.page(&KeyRange::from_key(&[0]), revision, 1).await {
             Ok(_) => Ok(true),
             Err(KeysError::Compacted(_)) => Ok(false),
             Err(error) => Err(error),

@@ -18,7 +18,7 @@ pub fn pages<'m>(
     prefix: &[u8],
     revision: i64,
 ) -> impl Stream<Item = Result<Page, KeysError>> + use<'m> {
-    stream::try_unfold(Scan::new(KeyRange::of_prefix(prefix)), move |mut scan| async move {
+    stream::try_unfold(Scan::new(KeyRange::from_prefix(prefix)), move |mut scan| async move {
         while let Some((range, limit)) = scan.request() {
             match members.page(&range, revision, limit as i64).await {
                 Ok((_, response)) => {
@@ -48,7 +48,7 @@ pub async fn sample_writes(
 ) -> Result<Tally, KeysError> {
     let watch = async |client: &MemberClient| {
         // After a failure, the sample starts over, so that it never covers more than `duration`.
-        let (_, revision, _) = client.page(&KeyRange::of_key(&[0]), 0, 1).await?;
+        let (_, revision, _) = client.page(&KeyRange::from_key(&[0]), 0, 1).await?;
         let mut tally = empty.clone();
         let end = Instant::now() + duration;
         let mut history = client.history(revision + 1).await?;

@@ -146,7 +146,7 @@ mod tests {
     /// Scans sorted keys as etcd would serve them. Returns the keys that were read, and the number of keys that etcd has
     /// counted. A response claims `surplus` more keys than its window has left, if it has any.
     fn scan(keys: &[Vec<u8>], prefix: &[u8], surplus: u64) -> (Vec<Vec<u8>>, usize) {
-        let mut scan = Scan::new(KeyRange::of_prefix(prefix));
+        let mut scan = Scan::new(KeyRange::from_prefix(prefix));
         let mut unread = Vec::from_iter(keys.iter().filter(|key| key.starts_with(prefix)));
         let mut read = Vec::new();
         let mut counted = 0;

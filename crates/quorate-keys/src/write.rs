@@ -81,7 +81,7 @@ async fn apply_transaction(members: &Members, writes: &[GuardedChange]) -> Resul
 
 /// Returns whether a key is as a change would leave it.
 async fn is_applied(members: &Members, Change { key, value, lease }: &Change) -> Result<bool, KeysError> {
-    let (_, page) = members.page(&KeyRange::of_key(key), 0, 1).await?;
+    let (_, page) = members.page(&KeyRange::from_key(key), 0, 1).await?;
     let actual = page.entries.first().map(|entry| (&entry.value, entry.lease));
     let expected = value.as_ref().map(|value| (value, *lease));
     Ok(actual == expected)

@@ -26,19 +26,19 @@ pub enum KubernetesError {
     #[error("EtcdCluster {0} was deleted")]
     Gone(String),
     /// An object cannot be deserialized.
-    #[error("cannot parse {kind} {name}: {why}; fix it with kubectl edit")]
+    #[error("cannot parse {kind} {name}: {reason}; fix it with kubectl edit")]
     Malformed {
         kind: &'static str,
         name: String,
         /// The deserialization error.
-        why: String,
+        reason: String,
     },
     /// The spec violates a validation rule that the API server did not enforce.
-    #[error("invalid spec in EtcdCluster {name}: {why}")]
+    #[error("invalid spec in EtcdCluster {name}: {reason}")]
     Refused {
         name: String,
         /// The violated rules and how to fix the spec.
-        why: String,
+        reason: String,
     },
     /// A member's objects changed after the observation that a destructive step was based on.
     #[error(
@@ -97,7 +97,7 @@ impl KubernetesError {
 
 /// Builds the error for an object that would not work as it is rendered.
 pub(crate) fn unworkable(object: String, cause: impl ToString) -> KubernetesError {
-    RenderError::NeverReady { object, why: cause.to_string() }.into()
+    RenderError::NeverReady { object, reason: cause.to_string() }.into()
 }
 
 /// The status cause that the API server returns when it rejects a create in a terminating namespace.
@@ -283,31 +283,31 @@ where
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RenderError {
     /// A template in the spec is not valid for the object that it is merged into.
-    #[error("invalid {template} for {object}: {why}; {remedy}", remedy = .template.remedy())]
+    #[error("invalid {template} for {object}: {reason}; {remedy}", remedy = .template.remedy())]
     Template {
         /// The spec field that holds the template.
         template: Template,
         /// The object being rendered, such as `Pod demo-x4k2p`.
         object: String,
         /// The problem and its location in the template.
-        why: String,
+        reason: String,
     },
     /// The member's Pod would never become ready, for example because its etcd version has no readiness endpoint,
     /// or because it lacks a Secret.
-    #[error("cannot create {object}: {why}")]
+    #[error("cannot create {object}: {reason}")]
     NeverReady {
         /// The object being rendered.
         object: String,
         /// The cause and its remedy.
-        why: String,
+        reason: String,
     },
     /// A value cannot be serialized as JSON. This cannot happen to values read from an API server.
-    #[error("cannot serialize {object} as JSON: {why}")]
+    #[error("cannot serialize {object} as JSON: {reason}")]
     Unwritable {
         /// The object being rendered.
         object: String,
         /// The serialization error.
-        why: String,
+        reason: String,
     },
 }
 
@@ -373,19 +373,19 @@ pub enum LeafError {
 pub enum GuardError {
     /// The guard did not respond.
     #[error("the guard of member {member} did not respond: {source}")]
-    Silent {
+    NoResponse {
         member: String,
         #[source]
         source: HttpError,
     },
     /// The guard rejected the request.
-    #[error("the guard of member {member} rejected the {what} request: {why}")]
+    #[error("the guard of member {member} rejected the {what} request: {reason}")]
     Refused {
         member: String,
         /// The request: `start` or `snapshot`.
         what: &'static str,
         /// The body of the guard's response.
-        why: String,
+        reason: String,
     },
     /// The guard has too old a protocol, or does not know the request.
     #[error(

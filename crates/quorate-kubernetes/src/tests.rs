@@ -76,7 +76,7 @@ async fn serve(
     if let Some(stores) = server.discarding.get() {
         stores
             .members
-            .learn(MemberEntry::of(Ok(serde_json::from_value(member(2, true)).unwrap())));
+            .learn(MemberEntry::new(Ok(serde_json::from_value(member(2, true)).unwrap())));
     }
     if uri.path().contains("/pods/") {
         return failure(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", "failed calling webhook");
@@ -101,10 +101,10 @@ async fn operator(objects: BTreeMap<&'static str, Value>, pod: Identity) -> (Arc
     let stores = Arc::new(Stores::default());
     stores
         .clusters
-        .learn(ClusterView::of(Ok(serde_json::from_value(cluster()).unwrap())));
+        .learn(ClusterView::new(Ok(serde_json::from_value(cluster()).unwrap())));
     stores
         .members
-        .learn(MemberEntry::of(Ok(serde_json::from_value(member(1, false)).unwrap())));
+        .learn(MemberEntry::new(Ok(serde_json::from_value(member(1, false)).unwrap())));
     let pod = Identity { namespace: "ns".into(), name: "demo-a".into(), uid: "p".into(), ..pod };
     stores
         .pods
@@ -196,7 +196,7 @@ async fn a_pass_that_times_out_is_counted_and_reported_as_failed() {
     let (_server, mut shared) = operator(BTreeMap::new(), Identity::default()).await;
     let client = Client::new(server, "ns");
     shared.writer = ApiWriter::new(client.clone(), Arc::clone(&shared.writer.stores));
-    let metrics = Arc::new(quorate_telemetry::metrics::Metrics::of_operator());
+    let metrics = Arc::new(quorate_telemetry::metrics::Metrics::for_operator());
     let (due, clusters) = mpsc::unbounded_channel();
     due.send(key("demo")).unwrap();
     let controller = ClusterController {
@@ -246,7 +246,7 @@ async fn a_missing_ca_is_no_failure_in_a_terminating_namespace() {
     let mut with_tls = member(2, false);
     with_tls["spec"]["transport"] =
         json!({ "peer": { "listen": "tls", "trust": ["afd5e541b5d8"] }, "client": {} });
-    let entry = MemberEntry::of(Ok(serde_json::from_value(with_tls).unwrap()));
+    let entry = MemberEntry::new(Ok(serde_json::from_value(with_tls).unwrap()));
     shared.writer.stores.members.learn(entry);
     let controller = controller(shared);
 
@@ -294,7 +294,7 @@ async fn listed_backups_and_users_get_a_status_even_if_one_backup_cannot_be_pars
         vec!["ns".into()],
         8,
     ));
-    let metrics = Arc::new(quorate_telemetry::metrics::Metrics::of_operator());
+    let metrics = Arc::new(quorate_telemetry::metrics::Metrics::for_operator());
     let (events, sender) = crate::events::channel(client.clone(), "test", metrics);
     tokio::spawn(sender.run());
     tokio::spawn(user::run::run(Arc::clone(&shared), queue, client.clone(), events));
@@ -336,7 +336,7 @@ async fn a_restored_cluster_adopts_only_its_own_volumes_and_never_starts_empty()
         let stores = Arc::new(Stores::default());
         stores
             .clusters
-            .learn(ClusterView::of(Ok(serde_json::from_value(restored).unwrap())));
+            .learn(ClusterView::new(Ok(serde_json::from_value(restored).unwrap())));
         for (serial, uid) in pvcs.iter().enumerate() {
             let (name, cluster) = (format!("demo-{serial}"), Some("demo".into()));
             let identity =

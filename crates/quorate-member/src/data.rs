@@ -83,7 +83,7 @@ pub(crate) fn has_log(data: &Path) -> bool {
 /// Returns the cluster version that a stopped member has recorded. An older etcd cannot start on the data.
 #[expect(clippy::disallowed_methods, reason = "etcd itself refuses data of a newer version")]
 pub fn data_minor(data: &Path) -> Option<Minor> {
-    Minor::of(&quorate_backup::cluster_version(&data.join(DATABASE)).ok()??)
+    Minor::from_version(&quorate_backup::cluster_version(&data.join(DATABASE)).ok()??)
 }
 
 /// Returns the revision in a stopped member's database, if the file is readable and has any writes.
@@ -135,7 +135,7 @@ pub struct Closing<'d> {
 
 impl<'d> Closing<'d> {
     /// Records whether the database in `data` is locked. Call this before signaling etcd to stop.
-    pub fn of(data: &'d Path) -> Self {
+    pub fn new(data: &'d Path) -> Self {
         Self { data, locked: matches!(is_database_open(data), Ok(true)) }
     }
 
@@ -169,10 +169,10 @@ mod tests {
         fs::create_dir_all(&snap).unwrap();
         let database = File::create(snap.join("db")).unwrap();
         assert!(!database_open(dir.path()));
-        assert!(!Closing::of(dir.path()).done(), "a database that was never locked proves nothing");
+        assert!(!Closing::new(dir.path()).done(), "a database that was never locked proves nothing");
         database.lock().unwrap();
         assert!(database_open(dir.path()));
-        let closing = Closing::of(dir.path());
+        let closing = Closing::new(dir.path());
         assert!(!closing.done());
         drop(database);
         assert!(closing.done());

@@ -48,7 +48,7 @@ pub struct CertificateFiles {
 impl CertificateFiles {
     /// Returns the files for each side that has a TLS listener. `paths` returns the paths of the certificate,
     /// the key and the CA bundle, in that order.
-    pub fn of(transport: &Transport, paths: impl Fn(Side) -> [PathBuf; 3]) -> Sides<Option<Self>> {
+    pub fn for_transport(transport: &Transport, paths: impl Fn(Side) -> [PathBuf; 3]) -> Sides<Option<Self>> {
         Sides::each(|side| {
             let [certificate, key, authorities] = paths(side).map(|path| path.display().to_string());
             let has_tls = transport.get(side).listen != Listen::Plain;

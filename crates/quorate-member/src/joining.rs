@@ -23,7 +23,7 @@ pub async fn is_unresponsive(
     http: impl FnOnce() -> Http,
     client_url: &str,
 ) -> Option<bool> {
-    if matches!(readiness, EtcdReadiness::No | EtcdReadiness::Silent) {
+    if matches!(readiness, EtcdReadiness::No | EtcdReadiness::NoResponse) {
         return None;
     }
 

@@ -14,7 +14,7 @@ pub enum EtcdReadiness {
     /// The member is not ready.
     No,
     /// The request failed or timed out.
-    Silent,
+    NoResponse,
 }
 
 impl EtcdReadiness {
@@ -22,7 +22,7 @@ impl EtcdReadiness {
     pub async fn probe(http: &Http, readyz: &str, within: Duration) -> Self {
         match http.get(readyz, within).await {
             Ok(reply) => Self::from_response(reply.status, &String::from_utf8_lossy(&reply.body)),
-            Err(_) => Self::Silent,
+            Err(_) => Self::NoResponse,
         }
     }
 

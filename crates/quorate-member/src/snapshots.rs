@@ -88,7 +88,7 @@ impl Snapshots {
             }
             Err(error) => {
                 tracing::warn!(path = %path.display(), error, "failed to save snapshot");
-                attempts.insert(to, SnapshotState::Failed { at: Timestamp::now(), why: error });
+                attempts.insert(to, SnapshotState::Failed { at: Timestamp::now(), reason: error });
             }
         }
     }

@@ -50,7 +50,7 @@ pub struct Precheck {
 
 impl Precheck {
     /// Returns the check for a member that runs the binary `etcd`, or `None` if its version needs none.
-    pub fn of(version: EtcdVersion, options: &EtcdOptions, etcd: &Path, data: PathBuf) -> Option<Self> {
+    pub fn new(version: EtcdVersion, options: &EtcdOptions, etcd: &Path, data: PathBuf) -> Option<Self> {
         if version.minor() != Minor::V3_5 {
             return None;
         }

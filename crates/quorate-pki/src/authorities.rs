@@ -37,7 +37,7 @@ pub struct Authorities {
 impl Authorities {
     /// Parses the stored entries. An unusable entry is recorded as a problem instead of returning an error,
     /// because running members do not depend on these entries.
-    pub fn of(entries: &BTreeMap<String, String>) -> Self {
+    pub fn from_entries(entries: &BTreeMap<String, String>) -> Self {
         let mut authorities = Self::default();
         let mut problems = Vec::new();
         for (name, pem) in entries.iter().filter(|(name, _)| name.ends_with(".crt")) {
@@ -188,9 +188,9 @@ impl Authorities {
                 .map(|(facts, _)| certificates::Authority::from(facts))
                 .collect(),
             issuer: self.issuer.as_ref().map(|issuer| issuer.id().clone()),
-            leaves: Vec::new(),
+            leaf_certificates: Vec::new(),
             problem: self.problem.clone(),
-            shortcoming: None,
+            defect: None,
         }
     }
 
@@ -265,7 +265,7 @@ pub fn create_authority(
     policy: &Policy,
     now: Timestamp,
 ) -> Result<Entries, PkiError> {
-    existing.with_another(&format!("{cluster} {side} authority"), now, policy.authority_life)
+    existing.with_another(&format!("{cluster} {side} authority"), now, policy.ca_lifetime)
 }
 
 fn certificate(id: &str) -> String {
@@ -288,12 +288,12 @@ mod tests {
                 None => stored.remove(&name),
             };
         }
-        Authorities::of(stored)
+        Authorities::from_entries(stored)
     }
 
     #[test]
     fn a_cluster_gets_one_new_ca_at_a_time() {
-        let policy = Policy { authority_life: YEAR, ..Policy::default() };
+        let policy = Policy { ca_lifetime: YEAR, ..Policy::default() };
         let mut stored = BTreeMap::new();
         let mut known = Authorities::default();
 
@@ -340,7 +340,7 @@ mod tests {
             if !has_markers {
                 stored.retain(|name, _| !matches!(name.as_str(), ISSUER | NEWEST));
             }
-            let known = Authorities::of(&stored);
+            let known = Authorities::from_entries(&stored);
             let old = known.issuer().unwrap().id().clone();
             let earlier = now() - Duration::from_secs(back * 3600);
             let known = applied(&mut stored, known.with_another("demo", earlier, YEAR).unwrap());
@@ -369,7 +369,7 @@ mod tests {
             assert!(!problem.contains("PRIVATE KEY"), "{problem}");
             assert_eq!(observed.issuer, None);
         }
-        assert!(Authorities::of(&BTreeMap::new()).observed().problem.is_some());
+        assert!(Authorities::from_entries(&BTreeMap::new()).observed().problem.is_some());
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub struct ExternalCertificate {
 impl ExternalCertificate {
     /// Parses the data of a Secret. Unusable data is recorded as a problem in `authorities` instead of
     /// returning an error, because running members do not depend on the Secret.
-    pub fn of(entries: &BTreeMap<String, String>, now: Timestamp) -> Self {
+    pub fn from_entries(entries: &BTreeMap<String, String>, now: Timestamp) -> Self {
         let pair = pair(entries);
         let is_ca = pair.as_ref().is_ok_and(is_ca);
         let mut problems = Vec::new();
@@ -144,7 +144,7 @@ fn check_validity(since: Timestamp, until: Timestamp, now: Timestamp) -> Result<
 fn load_leaf(pair: Issued, trusted: &[Certificate], now: Timestamp) -> Result<(LeafFacts, Issued), String> {
     let facts = match stored_certificate(Some((&pair.certificate, &pair.key)), trusted) {
         StoredCertificate::Leaf(facts) => facts,
-        StoredCertificate::Unreadable { why: reason } => {
+        StoredCertificate::Unreadable { reason } => {
             return Err(format!("tls.crt is unusable: {reason}"));
         }
         StoredCertificate::Missing => return Err("tls.crt is missing".into()),
@@ -199,7 +199,8 @@ mod tests {
         let [old, new] = ["old", "new"].map(authority);
         let issued = leaf(&new);
         let both = format!("{}{}", old.certificate(), new.certificate());
-        let external = ExternalCertificate::of(&entries(&both, &issued.certificate, &issued.key), now());
+        let external =
+            ExternalCertificate::from_entries(&entries(&both, &issued.certificate, &issued.key), now());
         assert_eq!(external.authorities.observed().problem, None);
         assert_eq!(
             (external.authorities.certificates().len(), external.authorities.issuer().is_some()),
@@ -219,7 +220,7 @@ mod tests {
         let authority = authority("one");
         let request = Request { common_name: "client".into(), names: Vec::new() };
         let issued = authority.issue(&request, now(), YEAR).unwrap();
-        let external = ExternalCertificate::of(
+        let external = ExternalCertificate::from_entries(
             &entries(authority.certificate(), &issued.certificate, &issued.key),
             now(),
         );
@@ -230,16 +231,21 @@ mod tests {
     #[test]
     fn an_external_ca_signs_and_is_trusted() {
         let [root, own] = ["root", "own"].map(authority);
-        let external =
-            ExternalCertificate::of(&entries(root.certificate(), own.certificate(), own.key()), now());
+        let external = ExternalCertificate::from_entries(
+            &entries(root.certificate(), own.certificate(), own.key()),
+            now(),
+        );
         assert_eq!(external.authorities.observed().problem, None);
         assert_eq!(external.authorities.issuer().map(Authority::id), Some(own.id()));
         assert_eq!((external.authorities.certificates().len(), external.leaf.is_some()), (2, false));
-        let alone = ExternalCertificate::of(&entries(own.certificate(), own.certificate(), own.key()), now());
+        let alone = ExternalCertificate::from_entries(
+            &entries(own.certificate(), own.certificate(), own.key()),
+            now(),
+        );
         assert_eq!(alone.authorities.certificates().len(), 1, "a CA listed twice is trusted once");
         let mut unnamed = entries(own.certificate(), own.certificate(), own.key());
         unnamed.remove("ca.crt");
-        let unnamed = ExternalCertificate::of(&unnamed, now());
+        let unnamed = ExternalCertificate::from_entries(&unnamed, now());
         assert_eq!(
             (unnamed.authorities.observed().problem, unnamed.authorities.certificates().len()),
             (None, 1)
@@ -275,7 +281,7 @@ mod tests {
                 "tls.crt expired at 2027",
             ),
         ] {
-            let external = ExternalCertificate::of(&case, now);
+            let external = ExternalCertificate::from_entries(&case, now);
             let message = external.authorities.observed().problem.expect(expected);
             assert!(message.contains(expected) && message.contains("fix the Secret"), "{message}");
             assert!(!message.contains("PRIVATE KEY") && external.leaf.is_none(), "{message}");

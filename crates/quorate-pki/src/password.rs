@@ -26,7 +26,7 @@ impl Password {
     ///
     /// The Secret is identified by its user name instead of its owner reference, because users copy it along
     /// with a backup.
-    pub fn of_login(username: Option<&String>, password: Option<&String>) -> Option<Self> {
+    pub fn from_login(username: Option<&String>, password: Option<&String>) -> Option<Self> {
         let password = Self::new(password?);
         if username? != ADMIN || password.0.is_empty() {
             return None;
@@ -50,7 +50,7 @@ impl Password {
     }
 
     /// Derives the password of a [generation](quorate_plan::creations) of `user` from this admin password.
-    pub fn of_user(&self, user: &str, generation: u32) -> Self {
+    pub fn derive_for_user(&self, user: &str, generation: u32) -> Self {
         match generation {
             _ if user == ADMIN => self.clone(),
             0 => Self(self.derive(user, 16)),
@@ -68,7 +68,7 @@ impl Password {
     /// this admin password, so it does not help to guess a weak password. A password that etcd would refuse gets a mark
     /// that keeps the planner from setting it.
     pub fn mark(&self, user: &str, own: Option<&Self>) -> Permission {
-        let password = own.cloned().unwrap_or_else(|| self.of_user(user, 0));
+        let password = own.cloned().unwrap_or_else(|| self.derive_for_user(user, 0));
         if password.is_too_long() {
             return Permission::overlong_password();
         }

@@ -20,11 +20,11 @@ pub fn stored_certificate(
 
     let facts = match Certificate::read(certificate) {
         Ok(facts) => facts,
-        Err(error) => return StoredCertificate::Unreadable { why: error.to_string() },
+        Err(error) => return StoredCertificate::Unreadable { reason: error.to_string() },
     };
     if !facts.fits(key) {
         return StoredCertificate::Unreadable {
-            why: "the private key is missing or does not match the certificate".into(),
+            reason: "the private key is missing or does not match the certificate".into(),
         };
     }
 

@@ -116,8 +116,9 @@ mod tests {
     #[test]
     fn renewal_keeps_the_names_and_the_certificate_follows_the_login() {
         let entries = Authorities::default().with_another("demo", now(), 10 * YEAR).unwrap();
-        let ca =
-            Authorities::of(&entries.into_iter().filter_map(|(name, text)| Some((name, text?))).collect());
+        let ca = Authorities::from_entries(
+            &entries.into_iter().filter_map(|(name, text)| Some((name, text?))).collect(),
+        );
         let renamed = &BTreeMap::from([("tls.crt".into(), "client.crt".into())]);
         let endpoints = "https://a:1,https://[::1]:2";
         let password = Some(Password::new("own"));

@@ -69,7 +69,7 @@ fn remedy<'a>(world: &'a World, view: Option<&View<'a>>, on: WaitingOn) -> Optio
         return None;
     }
 
-    if let Some(message) = world.members.iter().find_map(|member| world.silence(member)) {
+    if let Some(message) = world.members.iter().find_map(|member| world.unreachable_reason(member)) {
         return Some(Remedy::Machine(message));
     }
 
@@ -99,7 +99,7 @@ fn needs_new_mount(world: &World, member: &Member) -> bool {
     let error = match (&member.process, &member.data.contents) {
         (Process::Running { .. } | Process::NotStarted, _) | (_, Contents::Terminating) => return false,
         (_, Contents::Unreadable(error))
-        | (Process::Exited { last_words: error, .. } | Process::Blocked { why: error, .. }, _) => error,
+        | (Process::Exited { log_tail: error, .. } | Process::Blocked { reason: error, .. }, _) => error,
     };
 
     world.platform == PlatformKind::Kubernetes && !member.ephemeral && evidence::reports_io_error(error)

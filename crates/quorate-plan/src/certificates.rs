@@ -52,12 +52,12 @@ pub struct Certificates {
     /// The CA that issues certificates. `None` if the cluster has no managed CA.
     pub issuer: Option<AuthorityId>,
     /// The certificates in use by existing members and by clients.
-    pub leaves: Vec<Leaf>,
+    pub leaf_certificates: Vec<Leaf>,
     /// Why the certificates cannot be used, such as a missing or malformed Secret. While this is set, the
     /// corresponding TLS settings of members are not changed.
     pub problem: Option<String>,
     /// A defect of the member certificates that does not prevent their use.
-    pub shortcoming: Option<String>,
+    pub defect: Option<String>,
 }
 
 impl Certificates {
@@ -68,7 +68,7 @@ impl Certificates {
 
     /// Returns the earliest expiry time of the certificates in use.
     pub fn expires(&self) -> Option<Timestamp> {
-        self.leaves.iter().map(|leaf| leaf.until).min()
+        self.leaf_certificates.iter().map(|leaf| leaf.until).min()
     }
 
     /// Returns the expiry time of the issuing CA or, if certificates are issued externally, the earliest
@@ -80,7 +80,10 @@ impl Certificates {
     fn is_issuer(&self, ca: &Authority) -> bool {
         match &self.issuer {
             Some(issuer) => *issuer == ca.id,
-            None => self.leaves.is_empty() || self.leaves.iter().any(|leaf| leaf.issuer == ca.id),
+            None => {
+                self.leaf_certificates.is_empty()
+                    || self.leaf_certificates.iter().any(|leaf| leaf.issuer == ca.id)
+            }
         }
     }
 }
@@ -165,7 +168,7 @@ pub enum StoredCertificate {
     /// The contents are not a certificate, or the private key does not match.
     Unreadable {
         /// The error message. It never includes the stored contents.
-        why: String,
+        reason: String,
     },
     /// A certificate with its key.
     Leaf(LeafFacts),
@@ -217,7 +220,7 @@ pub struct DesiredLeaf {
 pub fn leaf_due(stored: &StoredCertificate, desired: &DesiredLeaf, now: Timestamp) -> Option<String> {
     let leaf = match stored {
         StoredCertificate::Missing => return Some("no certificate exists".into()),
-        StoredCertificate::Unreadable { why: reason } => {
+        StoredCertificate::Unreadable { reason } => {
             return Some(format!("the certificate cannot be used: {reason}"));
         }
         StoredCertificate::Leaf(leaf) => leaf,
@@ -293,7 +296,7 @@ mod tests {
             ("over", stored.clone(), 38_200, Some("expired")),
             ("a clock behind", stored, 999, Some("not valid before 1970-01-01T00:16:40Z")),
             ("none", StoredCertificate::Missing, 1000, Some("no certificate exists")),
-            ("garbage", StoredCertificate::Unreadable { why: "no PEM".into() }, 1000, Some("no PEM")),
+            ("garbage", StoredCertificate::Unreadable { reason: "no PEM".into() }, 1000, Some("no PEM")),
             (
                 "rotated",
                 other(&|leaf| leaf.issuer = id("9f3c")),
@@ -329,7 +332,7 @@ mod tests {
         let mut both = Certificates {
             authorities: vec![authority("1", 50), authority("2", 90)],
             issuer: Some(id("2")),
-            leaves: vec![leaf(9), leaf(7)],
+            leaf_certificates: vec![leaf(9), leaf(7)],
             ..Certificates::default()
         };
         assert_eq!((both.expires(), both.authority_expires()), (Some(second(7)), Some(second(90))));

@@ -178,8 +178,8 @@ pub fn last_match(world: &World) -> Option<Timestamp> {
 /// response uses up the whole deadline.
 fn pause(last: &Divergence, policy: &Policy) -> Duration {
     let (pause, share) = match last.outcome {
-        Outcome::Unclear(_) | Outcome::Forbidden => (policy.compare / 9, 100),
-        Outcome::Agree | Outcome::Differ(_) => (policy.compare, 1000),
+        Outcome::Unclear(_) | Outcome::Forbidden => (policy.comparison_interval / 9, 100),
+        Outcome::Agree | Outcome::Differ(_) => (policy.comparison_interval, 1000),
     };
     pause.max(last.took * share)
 }

@@ -140,7 +140,7 @@ pub enum Decision {
         /// A human-readable description of what is being waited for.
         reason: String,
         /// The maximum delay until the next reconcile pass.
-        again: Duration,
+        requeue_after: Duration,
     },
     /// The cluster matches the spec.
     Settled,
@@ -171,18 +171,18 @@ impl Decision {
         operation: impl Into<Option<Operation>>,
         reason: impl Into<String>,
     ) -> Self {
-        Self::Wait { on, operation: operation.into(), reason: reason.into(), again: RECHECK_INTERVAL }
+        Self::Wait { on, operation: operation.into(), reason: reason.into(), requeue_after: RECHECK_INTERVAL }
     }
 
     /// Returns the wait that the status shows after a step of this decision has failed, with its `error` if that is
     /// worth showing.
-    pub fn after_failure(&self, error: Option<&str>, again: Duration) -> Self {
+    pub fn after_failure(&self, error: Option<&str>, requeue_after: Duration) -> Self {
         let operation = self.operation().cloned();
         let reason = match error {
             Some(error) => format!("{}; {error}", self.reason()),
             None => self.reason().to_owned(),
         };
-        Self::Wait { on: WaitingOn::Retry, operation, reason, again }
+        Self::Wait { on: WaitingOn::Retry, operation, reason, requeue_after }
     }
 
     /// Returns what the decision waits for, if it is a wait.

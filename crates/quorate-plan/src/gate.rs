@@ -19,7 +19,9 @@ pub fn may_take_down(world: &World, members: &[MemberName], now: Timestamp) -> R
 
     let view = match &world.membership {
         Membership::Known(list) => View::new(world, list, now),
-        Membership::Unknown { why, .. } => return Err(format!("no quorum confirms the member list: {why}")),
+        Membership::Unknown { reason, .. } => {
+            return Err(format!("no quorum confirms the member list: {reason}"));
+        }
     };
 
     let is_leaving = |entry: &ListedMember<'_>| members.iter().any(|name| name.0 == entry.label());

@@ -15,7 +15,7 @@ pub struct Host {
     /// Whether an administrator is removing the host, or draining a node whose members move with a drain.
     pub leaving: bool,
     /// Why the host cannot currently manage a member, and what to do about it.
-    pub trouble: Option<String>,
+    pub problem: Option<String>,
 }
 
 /// Returns the host for the next member: the first spare host in the zone with the fewest members.
@@ -25,14 +25,14 @@ pub struct Host {
 pub fn choose(hosts: &[Host]) -> Result<&Host, String> {
     let spares = || hosts.iter().filter(|host| !host.occupied && !host.leaving);
     let chosen = spares()
-        .filter(|host| host.trouble.is_none())
+        .filter(|host| host.problem.is_none())
         .min_by_key(|host| members_in(hosts, &host.zone));
     if let Some(host) = chosen {
         return Ok(host);
     }
 
     let problems: String = spares()
-        .filter_map(|host| Some(format!(" ({})", host.trouble.as_ref()?)))
+        .filter_map(|host| Some(format!(" ({})", host.problem.as_ref()?)))
         .collect();
     Err(format!("no spare host is available{problems}; add a host with `quorate host add NAME=ADDRESS`"))
 }

@@ -6,45 +6,45 @@ use std::time::Duration;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
     /// How long clients get to leave a drained member before it is taken down.
-    pub drain: Duration,
+    pub drain_period: Duration,
     /// The delay between a member's return and taking down the next member. Clients reconnect with a backoff
     /// of about a second.
-    pub settle: Duration,
+    pub settle_delay: Duration,
     /// How long a bootstrap may take after the last member started, before the attempt is discarded. A split
     /// vote in the first election alone takes 3 s.
-    pub bootstrap: Duration,
+    pub bootstrap_timeout: Duration,
     /// How long a learner may take to catch up before it is removed, because it occupies the only learner
     /// slot. The limit grows with the database size (see `learners::catch_up_timeout`).
-    pub learner: Duration,
+    pub learner_timeout: Duration,
     /// The delay between detecting data loss and removing the member. Several volumes are usually deleted one
     /// after another, and after the first removal, one more loss would cost the quorum.
-    pub certain: Duration,
+    pub data_loss_delay: Duration,
     /// How many raft entries a learner may be behind when it is promoted.
-    pub catch_up: u64,
+    pub max_learner_lag: u64,
     /// The maximum backoff between restarts of a crash-looping member.
-    pub back_off: Duration,
+    pub max_backoff: Duration,
     /// The initial interval between reconcile passes once the cluster matches the spec.
-    pub rest: Duration,
+    pub resync_interval: Duration,
     /// The maximum interval between reconcile passes of an idle cluster.
-    pub longest_rest: Duration,
+    pub max_resync_interval: Duration,
     /// The interval at which the leader is checked between the passes of an idle cluster.
-    pub glance: Duration,
+    pub leader_check_interval: Duration,
     /// The minimum interval between status updates that change only member details.
-    pub members: Duration,
+    pub member_update_interval: Duration,
     /// The minimum interval between status updates that change only messages.
-    pub words: Duration,
+    pub message_update_interval: Duration,
     /// The minimum interval between status updates that change only sizes and counters.
-    pub sizes: Duration,
+    pub size_update_interval: Duration,
     /// The minimum interval between comparisons of the members' data.
-    pub compare: Duration,
+    pub comparison_interval: Duration,
     /// The interval between samples of the database size and disk latency.
-    pub sample: Duration,
+    pub sample_interval: Duration,
     /// The lifetime of a managed CA. The CA is rotated after two thirds of its lifetime.
-    pub authority_life: Duration,
+    pub ca_lifetime: Duration,
     /// The lifetime of a certificate from a managed CA. It is renewed after two thirds of its lifetime.
-    pub leaf_life: Duration,
+    pub certificate_lifetime: Duration,
     /// How long a new CA or certificate takes to reach every client, through files or a mounted Secret.
-    pub spread: Duration,
+    pub propagation_delay: Duration,
 }
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -52,24 +52,24 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 impl Default for Policy {
     fn default() -> Self {
         Self {
-            drain: Duration::from_millis(1500),
-            settle: Duration::from_secs(3),
-            bootstrap: Duration::from_secs(20),
-            learner: Duration::from_secs(300),
-            certain: Duration::ZERO,
-            catch_up: 500,
-            back_off: Duration::from_secs(60),
-            rest: Duration::from_secs(2),
-            longest_rest: Duration::from_secs(2),
-            glance: Duration::from_secs(2),
-            members: Duration::ZERO,
-            words: Duration::ZERO,
-            sizes: Duration::ZERO,
-            compare: Duration::from_secs(45),
-            sample: Duration::from_secs(900),
-            authority_life: DAY * 3650,
-            leaf_life: DAY * 365,
-            spread: Duration::from_secs(5),
+            drain_period: Duration::from_millis(1500),
+            settle_delay: Duration::from_secs(3),
+            bootstrap_timeout: Duration::from_secs(20),
+            learner_timeout: Duration::from_secs(300),
+            data_loss_delay: Duration::ZERO,
+            max_learner_lag: 500,
+            max_backoff: Duration::from_secs(60),
+            resync_interval: Duration::from_secs(2),
+            max_resync_interval: Duration::from_secs(2),
+            leader_check_interval: Duration::from_secs(2),
+            member_update_interval: Duration::ZERO,
+            message_update_interval: Duration::ZERO,
+            size_update_interval: Duration::ZERO,
+            comparison_interval: Duration::from_secs(45),
+            sample_interval: Duration::from_secs(900),
+            ca_lifetime: DAY * 3650,
+            certificate_lifetime: DAY * 365,
+            propagation_delay: Duration::from_secs(5),
         }
     }
 }
@@ -79,25 +79,25 @@ impl Policy {
     /// status of etcd itself, and every status update is a write to the API server.
     pub fn kubernetes() -> Self {
         Self {
-            rest: Duration::from_secs(20),
-            longest_rest: Duration::from_secs(60),
-            glance: Duration::from_secs(30),
-            members: Duration::from_secs(5),
-            words: Duration::from_secs(5),
-            sizes: Duration::from_secs(60),
-            bootstrap: Duration::from_secs(30),
-            certain: Duration::from_secs(3),
+            resync_interval: Duration::from_secs(20),
+            max_resync_interval: Duration::from_secs(60),
+            leader_check_interval: Duration::from_secs(30),
+            member_update_interval: Duration::from_secs(5),
+            message_update_interval: Duration::from_secs(5),
+            size_update_interval: Duration::from_secs(60),
+            bootstrap_timeout: Duration::from_secs(30),
+            data_loss_delay: Duration::from_secs(3),
             // An operator may manage hundreds of clusters, and each comparison also loads their members.
-            compare: Duration::from_secs(180),
+            comparison_interval: Duration::from_secs(180),
             // The kubelet refreshes a mounted Secret about once a minute.
-            spread: Duration::from_secs(120),
+            propagation_delay: Duration::from_secs(120),
             ..Self::default()
         }
     }
 
     /// Returns the policy for several hosts, where clients on other machines need time to fetch new files.
     pub fn hosts() -> Self {
-        Self { spread: Duration::from_secs(120), ..Self::default() }
+        Self { propagation_delay: Duration::from_secs(120), ..Self::default() }
     }
 
     /// Returns the backoff before restarting a member that exited `failures` times in a row: none after the
@@ -107,7 +107,7 @@ impl Policy {
             0 | 1 => Duration::ZERO,
             _ => {
                 let doublings = (failures - 2).min(10);
-                Duration::from_secs(1 << doublings).min(self.back_off)
+                Duration::from_secs(1 << doublings).min(self.max_backoff)
             }
         }
     }

@@ -19,7 +19,8 @@ pub(crate) enum Presence {
 impl World {
     /// Returns what is known about a member's process.
     pub(crate) fn presence(&self, member: &Member) -> Presence {
-        let may_be_stale = self.silence(member).is_some() || (member.supervised && member.running());
+        let may_be_stale =
+            self.unreachable_reason(member).is_some() || (member.supervised && member.running());
         let is_confirmed = member.report.is_some() || member.supervisor_responded;
 
         if may_be_stale && !is_confirmed {
@@ -65,13 +66,13 @@ impl World {
 
     /// Returns the platform's message if it has lost contact with a member's machine, so that it can neither
     /// stop nor start the member. The message names the command that gives up the machine.
-    pub(crate) fn silence(&self, member: &Member) -> Option<&str> {
+    pub(crate) fn unreachable_reason(&self, member: &Member) -> Option<&str> {
         // An agent that responds may report other problems.
         if self.assigns_hosts() && member.supervisor_responded {
             return None;
         }
 
-        self.host_of(member)?.trouble.as_deref()
+        self.host_of(member)?.problem.as_deref()
     }
 
     /// Like [`Self::silence`], but only for a Kubernetes node. A node is not ready only after a grace period, and
@@ -81,7 +82,7 @@ impl World {
             return None;
         }
 
-        self.silence(member)
+        self.unreachable_reason(member)
     }
 
     /// Describes why a member cannot be observed, or returns `None` if it can.
@@ -90,7 +91,7 @@ impl World {
             return None;
         }
 
-        Some(match self.silence(member) {
+        Some(match self.unreachable_reason(member) {
             Some(reason) => reason.to_owned(),
             None if member.node.is_empty() => "it cannot be reached".to_owned(),
             None => format!("it cannot be reached on {}", member.node),

@@ -17,10 +17,10 @@ pub struct ClusterSize(u8);
 
 /// The error for an invalid cluster size.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{given} is not a valid cluster size: {why}")]
+#[error("{given} is not a valid cluster size: {reason}")]
 pub struct SizeError {
     given: i64,
-    why: String,
+    reason: String,
 }
 
 impl ClusterSize {
@@ -34,7 +34,7 @@ impl ClusterSize {
     /// # Errors
     /// Returns an error that suggests valid sizes if `specified` is even or outside 3 to 9.
     pub fn new(specified: i64) -> Result<Self, SizeError> {
-        let refuse = |reason: String| Err(SizeError { given: specified, why: reason });
+        let refuse = |reason: String| Err(SizeError { given: specified, reason });
 
         if specified < Self::MIN {
             return refuse("fewer than 3 members cannot tolerate a failure; use 3, 5, 7 or 9".into());

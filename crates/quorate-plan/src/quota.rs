@@ -83,7 +83,7 @@ fn limit(options: &EtcdOptions) -> i64 {
 /// if no member responds.
 fn database_size(world: &World) -> Option<i64> {
     let own_reports = members(world).filter_map(|member| member.report.as_ref());
-    let source_reports = world.old.iter().filter_map(|member| member.report.as_ref());
+    let source_reports = world.source_members.iter().filter_map(|member| member.report.as_ref());
     let reported = own_reports.chain(source_reports).map(|report| report.db_size);
 
     reported

@@ -99,7 +99,7 @@ pub fn refusal(world: &World) -> Option<Refusal> {
 /// Returns an error if a recovery is unnecessary, impossible or unsafe.
 pub fn losses(world: &World) -> Result<Losses, Refusal> {
     let cluster = world.cluster.clone();
-    let Membership::Unknown { hearsay: unconfirmed_members, .. } = &world.membership else {
+    let Membership::Unknown { unconfirmed_members, .. } = &world.membership else {
         return Err(Refusal::Serving(cluster));
     };
     // A single failed read of the member list does not prove an outage.
@@ -209,7 +209,8 @@ fn loss_without_crash(world: &World, member: &Member) -> Option<String> {
 /// requesting a recovery an administrator declares such hosts lost. A Kubernetes node is declared lost by deleting
 /// it, because its volumes may be usable elsewhere. A host whose etcd responds is not lost.
 fn unreachable_host(world: &World, member: &Member) -> Option<String> {
-    let is_silent = world.assigns_hosts() && world.silence(member).is_some() && member.report.is_none();
+    let is_silent =
+        world.assigns_hosts() && world.unreachable_reason(member).is_some() && member.report.is_none();
     is_silent.then(|| format!("its host {} is silent", member.node))
 }
 

@@ -255,7 +255,8 @@ fn would_delay_repair(world: &World, now: Timestamp) -> bool {
     }
 
     members.iter().any(|member| {
-        let is_expected = member.admission.is_some() || waited(member.created, now) < world.policy.learner;
+        let is_expected =
+            member.admission.is_some() || waited(member.created, now) < world.policy.learner_timeout;
         (is_expected && !is_open(member)) || member.data_loss_evidence().is_some()
     })
 }
@@ -271,7 +272,7 @@ fn member_for_trial(world: &World, now: Timestamp) -> Option<&Member> {
 }
 
 fn can_host_trial(world: &World, member: &Member, now: Timestamp) -> bool {
-    world.silence(member).is_none()
+    world.unreachable_reason(member).is_none()
         && member.data_loss_evidence().is_none()
         && (is_open(member) || has_failed(world, member, now))
 }

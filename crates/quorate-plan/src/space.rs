@@ -11,7 +11,7 @@ pub const VOLUME_OVERHEAD: u64 = 400 << 20;
 
 /// Returns whether etcd has exited because its volume is full.
 pub(crate) fn is_full(member: &Member) -> bool {
-    matches!(&member.process, Process::Exited { last_words: log, .. } if evidence::reports_full_disk(log))
+    matches!(&member.process, Process::Exited { log_tail: log, .. } if evidence::reports_full_disk(log))
 }
 
 /// Returns whether a fifth of the volume or less is left, and etcd could use that up before it reaches its quota.

@@ -32,7 +32,7 @@ pub enum Step {
         name: MemberName,
         /// Whether this is the only remaining volume. If so, the member drops all other members from its
         /// member list at its next start.
-        alone: bool,
+        is_sole_volume: bool,
         /// The listeners and trusted CAs of the member.
         transport: Transport,
     },

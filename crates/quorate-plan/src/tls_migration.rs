@@ -225,7 +225,7 @@ impl<'a> ListedMembers<'a> {
             urls: list
                 .iter()
                 .flat_map(|member| &member.peer_urls)
-                .map(|url| Scheme::of(url))
+                .map(|url| Scheme::from_url(url))
                 .collect(),
         }
     }

@@ -149,7 +149,7 @@ impl Scheme {
     }
 
     /// Returns the scheme of an etcd URL.
-    pub fn of(url: &str) -> Self {
+    pub fn from_url(url: &str) -> Self {
         if url.starts_with("https://") {
             Self::Https
         } else {

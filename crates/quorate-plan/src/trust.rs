@@ -99,7 +99,7 @@ fn lost_secrets(world: &World, side: Side) -> Option<String> {
     }
 
     let secrets: Vec<_> = listeners(world, side)
-        .filter(|member| certificates.leaves.iter().all(|leaf| leaf.holder != member.name.0))
+        .filter(|member| certificates.leaf_certificates.iter().all(|leaf| leaf.holder != member.name.0))
         .map(|member| format!("{}-tls", member.name))
         .collect();
     if secrets.is_empty() {
@@ -125,7 +125,7 @@ fn lost_secrets(world: &World, side: Side) -> Option<String> {
 fn untrusted(world: &World, side: Side) -> Option<String> {
     let certificates = world.certificates.get(side);
     let trusted = certificates.trusted();
-    let leaves = &certificates.leaves;
+    let leaves = &certificates.leaf_certificates;
 
     if let Some(leaf) = leaves.iter().find(|leaf| !trusted.contains(&leaf.issuer)) {
         let issuer = &leaf.issuer;

@@ -37,7 +37,7 @@ impl Minor {
 
     /// Parses the minor version from a string such as `3.6`, `3.6.0` or `3.6.18`. Returns `None` if it is not
     /// supported.
-    pub fn of(text: &str) -> Option<Self> {
+    pub fn from_version(text: &str) -> Option<Self> {
         let mut parts = text.splitn(3, '.');
         let major = parts.next()?;
         let minor = parts.next()?;
@@ -88,7 +88,7 @@ impl FromStr for EtcdVersion {
             return Err(VersionError::Unsupported(format!("{text} (a pre-release or custom build)")));
         }
 
-        let minor = Minor::of(text).ok_or_else(|| VersionError::Unsupported(text.to_owned()))?;
+        let minor = Minor::from_version(text).ok_or_else(|| VersionError::Unsupported(text.to_owned()))?;
         Ok(Self { minor, patch: parsed.patch })
     }
 }
@@ -204,7 +204,7 @@ pub fn transition(from: EtcdVersion, to: EtcdVersion) -> Result<(), TransitionEr
 pub fn default_among(offered: impl IntoIterator<Item = EtcdVersion>) -> Option<EtcdVersion> {
     offered
         .into_iter()
-        .filter(|version| Some(version.minor) == Minor::of(DEFAULT_VERSION))
+        .filter(|version| Some(version.minor) == Minor::from_version(DEFAULT_VERSION))
         .max()
 }
 

@@ -266,7 +266,7 @@ pub(super) fn member_for<'a>(world: &'a World, listed: &Listed) -> Option<&'a Me
 
 fn source_member_for<'a>(world: &'a World, listed: &Listed) -> Option<&'a OldMember> {
     world
-        .old
+        .source_members
         .iter()
         .find(|member| member.report.as_ref().is_some_and(|report| report.id == listed.id))
 }

@@ -183,11 +183,11 @@ async fn connect_with_retries(settings: &Settings, attempts: &mut Attempts<'_>) 
         };
 
         let message = error.to_string();
-        if let RunError::Engine(EngineError::Failed { why, .. }) = &mut error {
+        if let RunError::Engine(EngineError::Failed { reason, .. }) = &mut error {
             if attempts.redial("Docker").await {
                 continue;
             }
-            why.push_str(RETRY_ADVICE);
+            reason.push_str(RETRY_ADVICE);
         }
         if !attempts.retry(&message, &message).await {
             return Err(error);
@@ -222,7 +222,7 @@ async fn begin(settings: &Settings, attempts: &mut Attempts<'_>) -> Result<(Sour
         rules: settings.rules.clone(),
         host: source.host.clone(),
         outputs: settings.outputs_of(&name),
-        corpses: failed_container_ttl(settings),
+        failed_retention: failed_container_ttl(settings),
     };
     Ok((source, frame))
 }

@@ -30,7 +30,7 @@ pub struct Frame {
     /// The outputs that each service is written to.
     pub outputs: Vec<Output>,
     /// How long to keep the keys of a failed container, in milliseconds (`-deregister=on-success`).
-    pub corpses: Option<u64>,
+    pub failed_retention: Option<u64>,
 }
 
 /// The tracked containers of this host.
@@ -38,7 +38,7 @@ pub struct Frame {
 pub struct TrackedContainers {
     frame: Frame,
     /// The ID of the container that the registrator runs in.
-    own: Option<String>,
+    own_container: Option<String>,
     tracked: BTreeMap<String, Tracked>,
     /// The containers that received their stop signal, each with the time by which it should have exited.
     stopping: BTreeMap<String, u64>,
@@ -91,8 +91,8 @@ impl TrackedContainers {
     }
 
     /// Sets the registrator's own container.
-    pub(super) fn running_in(self, own: Option<String>) -> Self {
-        Self { own, ..self }
+    pub(super) fn running_in(self, own_container: Option<String>) -> Self {
+        Self { own_container, ..self }
     }
 
     /// Records the current state of a container.
@@ -135,7 +135,7 @@ impl TrackedContainers {
         // That includes -1 and 255.
         let has_failed = code != 0 && code & 128 == 0;
         if has_failed
-            && let Some(retention) = self.frame.corpses
+            && let Some(retention) = self.frame.failed_retention
             && let Some(tracked) = self.tracked.get_mut(id)
         {
             tracked.kept_until.get_or_insert(now.saturating_add(retention));
@@ -192,7 +192,7 @@ impl TrackedContainers {
     }
 
     fn is_registrator(&self, container: &Container) -> bool {
-        self.own.as_ref() == Some(&container.id) || container.image_name() == "quorate-registrator"
+        self.own_container.as_ref() == Some(&container.id) || container.image_name() == "quorate-registrator"
     }
 
     /// Returns the keys of services in all outputs. Adds a message to `refused` for each invalid key or value.

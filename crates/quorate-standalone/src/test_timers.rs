@@ -18,9 +18,9 @@ pub(crate) fn apply(policy: Policy) -> Policy {
 
     warn!("{VARIABLE} is set, so real clients may get errors during a rolling update; use it only in tests");
     Policy {
-        drain: Duration::from_millis(500),
-        settle: Duration::from_millis(500),
-        spread: Duration::from_secs(2),
+        drain_period: Duration::from_millis(500),
+        settle_delay: Duration::from_millis(500),
+        propagation_delay: Duration::from_secs(2),
         ..policy
     }
 }

@@ -110,12 +110,12 @@ impl Totals {
 impl Metrics {
     /// Creates the metrics for the Kubernetes operator, which manages many clusters and has additional
     /// metrics.
-    pub fn of_operator() -> Self {
+    pub fn for_operator() -> Self {
         Self::new(("clusters", "Number of clusters for which the condition is True"), true)
     }
 
     /// Creates the metrics for the agent on a host, for as long as it leads or does not lead.
-    pub fn of_agent(leads: bool) -> Self {
+    pub fn for_agent(leads: bool) -> Self {
         let mut registry = Registry::with_prefix(PREFIX);
         let help = "1 if this agent is the leading agent, otherwise 0";
         registry.add::<Gauge>("agent_leading", help).set(i64::from(leads));
@@ -148,7 +148,7 @@ impl Metrics {
 
     /// Returns a handle scoped to one cluster. Dropping the handle removes the cluster's contribution to the
     /// gauges. `namespace` is empty outside Kubernetes.
-    pub fn of_cluster(&self, namespace: &str, name: &str) -> Arc<Self> {
+    pub fn for_cluster(&self, namespace: &str, name: &str) -> Arc<Self> {
         Arc::new(Self {
             registry: Arc::clone(&self.registry),
             totals: self.totals.clone(),
@@ -303,7 +303,7 @@ mod tests {
 
     #[test]
     fn gauges_sum_all_clusters_and_exclude_dropped_clusters() {
-        let metrics = Metrics::of_operator();
+        let metrics = Metrics::for_operator();
         let status = |ready: bool| ClusterStatus {
             members: vec![MemberStatus { role: "voter".into(), ready, ..MemberStatus::default() }],
             conditions: vec![Condition {
@@ -316,7 +316,7 @@ mod tests {
             }],
             ..ClusterStatus::default()
         };
-        let (one, other) = (metrics.of_cluster("a", "demo"), metrics.of_cluster("b", "demo"));
+        let (one, other) = (metrics.for_cluster("a", "demo"), metrics.for_cluster("b", "demo"));
         let counted = |voters: u8, ready: u8| {
             let text = metrics.render().unwrap();
             for line in [
@@ -340,8 +340,8 @@ mod tests {
 
     #[test]
     fn every_cluster_and_member_has_series_until_it_is_gone() {
-        let metrics = Metrics::of_operator();
-        let one = metrics.of_cluster("a", "demo");
+        let metrics = Metrics::for_operator();
+        let one = metrics.for_cluster("a", "demo");
         let member = |name: &str, db_size: Option<i64>| MemberStatus {
             name: name.into(),
             role: "voter".into(),
@@ -377,7 +377,7 @@ mod tests {
         status.leader = Some("demo-3".into());
         status.members = vec![member("demo-3", None)];
         // The cluster is recreated with the same name before the task of the old cluster has exited.
-        let again = metrics.of_cluster("a", "demo");
+        let again = metrics.for_cluster("a", "demo");
         one.record(Duration::ZERO, &desired(), &status);
         assert!(
             !metrics.render().unwrap().contains("etcd_cluster=\"demo\""),
@@ -397,7 +397,7 @@ mod tests {
 
     #[test]
     fn operator_activity_is_counted() {
-        let metrics = Metrics::of_operator();
+        let metrics = Metrics::for_operator();
         let operator = metrics.operator();
         operator.leader(true);
         operator.reconciled("cluster", "done");

@@ -57,7 +57,7 @@ impl Guard {
                 peers: "127.0.0.77".into(),
                 admission: None,
                 started: false,
-                alone: false,
+                is_sole_volume: false,
                 restores: None,
             },
             certificates: parent.join(name).join("certificates"),

@@ -86,7 +86,7 @@ impl History {
         let mut sum = Checksum::default();
         sum.add(&bytes);
         let manifest = json!({
-            "format": 1, "time": time, "sha256": sum.of_all(), "size": bytes.len(), "revision": 2,
+            "format": 1, "time": time, "sha256": sum.into_file_hash(), "size": bytes.len(), "revision": 2,
             "highestRevision": 2, "etcdVersion": binary(minor).version, "clusterId": cluster_id, "verified": time,
         });
         fs::write(absolute(&history.location.manifest()), manifest.to_string()).unwrap();
@@ -119,8 +119,12 @@ impl History {
         }
 
         let time = Timestamp::from_millisecond(start + self.revision).unwrap();
-        let name =
-            SegmentName { life: self.location.timeline_dir().into(), first, last: self.revision, time };
+        let name = SegmentName {
+            timeline_dir: self.location.timeline_dir().into(),
+            first,
+            last: self.revision,
+            time,
+        };
         fs::write(absolute(&name.key()), segment.write()).unwrap();
     }
 
@@ -172,11 +176,11 @@ pub fn restore(
 ) -> Result<Restored, RestoreError> {
     let url = from.display().to_string();
     let at = at.map(RecoveryTarget::Revision);
-    let source = Source { own: "_/demo".into(), url, cluster: None, at, seen: None };
+    let source = Source { own_cluster: "_/demo".into(), url, cluster: None, at, highest_revision: None };
 
     let binaries = EtcdBinaries::locate(&binary(minor).path).unwrap();
     let name = MemberName(member.name.clone());
-    let seed = Seed { name: &name, peer_url: &member.peer_url, token: "restored", folder: &member.dir };
+    let seed = Seed { name: &name, peer_url: &member.peer_url, token: "restored", dir: &member.dir };
 
     runtime().block_on(async {
         Origin::find(&source, &[])

@@ -24,14 +24,18 @@ use crate::up::Up;
 
 /// Returns a policy with short delays, so that a test mostly waits for etcd itself.
 pub fn fast_policy() -> Policy {
-    Policy { drain: Duration::from_millis(200), settle: Duration::from_millis(300), ..Policy::default() }
+    Policy {
+        drain_period: Duration::from_millis(200),
+        settle_delay: Duration::from_millis(300),
+        ..Policy::default()
+    }
 }
 
 /// Creates a reconciler on the cluster directory, as a new `up` does after the previous one has died.
 pub async fn engine(up: &Up, policy: Policy) -> Engine<ProcessPlatform> {
     let dir = ClusterDir::new(up.dir());
     let text = std::fs::read_to_string(dir.manifest()).unwrap();
-    setup::prepare(&dir, &manifest::read(&text).unwrap(), quorate_api::PinnedDefaults::of_new_cluster())
+    setup::prepare(&dir, &manifest::read(&text).unwrap(), quorate_api::PinnedDefaults::for_new_cluster())
         .unwrap();
 
     let platform = ProcessPlatform::new(dir, etcd_binaries(up).await, up.port).with_policy(policy);

@@ -75,7 +75,7 @@ impl RowCoverage {
 }
 
 fn matches_row(failure: &Failure, row: &Row) -> bool {
-    if !row.scope.covers(failure.call) || row.why != failure.why || row.class != failure.class {
+    if !row.scope.covers(failure.call) || row.reason != failure.reason || row.class != failure.class {
         return false;
     }
 

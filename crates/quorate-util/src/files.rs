@@ -15,10 +15,10 @@ use crate::yaml;
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
     /// An I/O operation failed.
-    #[error("{doing} {path} failed: {source}{hint}", path = path.display(), hint = hint(source))]
+    #[error("{operation} {path} failed: {source}{hint}", path = path.display(), hint = hint(source))]
     Io {
         /// The operation as a gerund, such as `reading` or `writing`.
-        doing: &'static str,
+        operation: &'static str,
         /// The file or directory.
         path: PathBuf,
         /// The error from the operating system.
@@ -57,7 +57,7 @@ fn hint(error: &io::Error) -> &'static str {
 impl FileError {
     /// Wraps an I/O error. `action` is the operation as a gerund, such as `reading`.
     pub fn io(action: &'static str, path: &Path, source: io::Error) -> Self {
-        Self::Io { doing: action, path: path.to_owned(), source }
+        Self::Io { operation: action, path: path.to_owned(), source }
     }
 }
 

@@ -46,7 +46,7 @@ impl Builder {
                  run scripts/generate/protocol"
             )));
         }
-        let folder = PathBuf::from(variable("OUT_DIR")?);
-        CODE.iter().try_for_each(|(name, text)| fs::write(folder.join(name), text))
+        let dir = PathBuf::from(variable("OUT_DIR")?);
+        CODE.iter().try_for_each(|(name, text)| fs::write(dir.join(name), text))
     }
 }

@@ -53,7 +53,7 @@ impl Direct for Admin {
 
     async fn flags_of(&self, member: &Member) -> Result<Option<Vec<String>>, CommandError> {
         let survey = self.survey().await?;
-        let host = survey.replica.register.host(&member.node)?;
+        let host = survey.replica.state.host(&member.node)?;
         Ok(self.flags(host, &member.name).await)
     }
 }

@@ -62,7 +62,7 @@ impl Client for Admin {
 
     async fn resolve(&mut self, mut request: Request) -> Result<Request, CommandError> {
         if let Request::Replace(name) | Request::Restart(Some(name)) = &mut request {
-            let state = self.survey().await?.replica.register;
+            let state = self.survey().await?.replica.state;
             if let Some(member) = member_on_host(&state, name) {
                 *name = member;
             }
@@ -73,7 +73,7 @@ impl Client for Admin {
     async fn situation(&mut self, request: &Request) -> Result<Situation, CommandError> {
         let survey = self.survey().await?;
         let mut status = Admin::status(self, &survey).await?;
-        let state = &survey.replica.register;
+        let state = &survey.replica.state;
 
         if let Request::RotateCertificates = request {
             // The status can lag behind the loss of a host.
@@ -82,13 +82,13 @@ impl Client for Admin {
             status.ready_members = reports.map(|report| i64::from(report.ready)).sum();
         }
 
-        let is_adopting = state.members.iter().any(|member| member.by_hand.is_some());
+        let is_adopting = state.members.iter().any(|member| member.manual_peer_url.is_some());
         Ok(Situation { is_adopting, ..Situation::new(state.cluster.spec.clone(), status) })
     }
 
     async fn submit(&mut self, request: &Request, _: &WaitArgs) -> Result<Receipt, CommandError> {
         let survey = self.survey().await?;
-        let StoredState { cluster, members, .. } = &survey.replica.register;
+        let StoredState { cluster, members, .. } = &survey.replica.state;
         let mut receipt = Receipt {
             resized: (cluster.name.clone(), cluster.spec.size),
             generation: cluster.generation,
@@ -114,7 +114,7 @@ impl Client for Admin {
                 ChangeRequest::Restart(receipt.members.clone())
             }
             Request::RotateCertificates => {
-                receipt.note = describe_rotation(self, &survey.replica.register);
+                receipt.note = describe_rotation(self, &survey.replica.state);
                 ChangeRequest::Rotate
             }
             Request::Join(request) => ChangeRequest::Join(*request),
@@ -131,7 +131,7 @@ impl Client for Admin {
             self.distribute_credentials(&survey.replica, &poll.status)?;
         }
 
-        let StoredState { cluster, members, .. } = &survey.replica.register;
+        let StoredState { cluster, members, .. } = &survey.replica.state;
         let pending = members
             .iter()
             .any(|member| member.restart && receipt.members.contains(&member.name));
@@ -175,10 +175,10 @@ fn member_on_host(state: &StoredState, name: &MemberName) -> Option<MemberName> 
 
 fn describe_rotation(admin: &Admin, state: &StoredState) -> Option<String> {
     let mut files = format!("{AGENT}/tls and {AGENT}/users on each host");
-    if !admin.folder.is_of_agent() {
+    if !admin.dir.is_of_agent() {
         files += &format!(
             ", and in {} during --wait and whenever you run `quorate status`",
-            admin.folder.root().display()
+            admin.dir.root().display()
         );
     }
 
@@ -202,7 +202,7 @@ pub(crate) async fn until_reached(
 ) -> Result<(), CommandError> {
     wait::follow(&admin.actor(), deadline, async || {
         let (survey, mut poll) = read(admin, ELECTION_TIME.min(deadline.remaining())).await?;
-        poll.pending = pending(&survey.replica.register);
+        poll.pending = pending(&survey.replica.state);
         let outcome = goal.outcome(&poll)?;
         Ok((poll.status, outcome))
     })
@@ -218,7 +218,7 @@ pub(crate) async fn until(
     wait::follow(&admin.actor(), deadline, async || {
         let (survey, Poll { status, current, .. }) =
             read(admin, ELECTION_TIME.min(deadline.remaining())).await?;
-        let done = current && done(&survey.replica.register, &status);
+        let done = current && done(&survey.replica.state, &status);
         Ok((status, done))
     })
     .await
@@ -243,7 +243,7 @@ async fn read(admin: &Admin, timeout: Duration) -> Result<(Survey, Poll), Comman
     let survey = admin.await_leader(timeout).await?;
     let status = admin.status(&survey).await?;
 
-    let cluster = &survey.replica.register.cluster;
+    let cluster = &survey.replica.state.cluster;
     let current = status.observed_generation == Some(cluster.generation)
         && status.cluster_id == cluster.record.cluster_id.map(|id| id.to_string());
 

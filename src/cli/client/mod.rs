@@ -141,7 +141,9 @@ fn rotation_note(spec: &EtcdClusterSpec, policy: Policy, files: &str) -> Option<
         return None;
     }
 
-    let window = Tls::rotation_window(spec.tls.as_ref()).unwrap_or(policy.spread).as_secs();
+    let window = Tls::rotation_window(spec.tls.as_ref())
+        .unwrap_or(policy.propagation_delay)
+        .as_secs();
     Some(format!(
         "clients have {window} s (spec.tls.rotationWindow) to load the new CA, and then {window} s to load \
          their new certificates\nthe new files appear in {files}"

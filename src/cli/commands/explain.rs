@@ -117,15 +117,16 @@ pub(crate) struct Explanation {
 #[derive(Serialize)]
 pub(crate) struct DecidingRule {
     name: String,
-    why: &'static str,
+    #[serde(rename = "why")]
+    reason: &'static str,
 }
 
 impl DecidingRule {
     fn named(name: &str) -> Self {
-        let reason = RULES.iter().find(|rule| rule.name == name).map(|rule| rule.why);
+        let reason = RULES.iter().find(|rule| rule.name == name).map(|rule| rule.reason);
         Self {
             name: name.to_owned(),
-            why: reason.unwrap_or("this rule is only known to the operator's version of Quorate"),
+            reason: reason.unwrap_or("this rule is only known to the operator's version of Quorate"),
         }
     }
 }
@@ -228,7 +229,7 @@ impl Explanation {
         if let Some(as_of) = &self.as_of {
             text.push_str(&format!("{as_of}\n"));
         }
-        if let Some(DecidingRule { name, why: reason }) = &self.rule {
+        if let Some(DecidingRule { name, reason }) = &self.rule {
             text.push_str(&format!("rule {name}: {reason}\n"));
         }
         for (n, StepStatus { step, member }) in self.steps.iter().enumerate() {

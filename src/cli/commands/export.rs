@@ -78,7 +78,7 @@ impl Export {
                 &client,
                 &files,
                 Timestamp::now(),
-                Policy::default().leaf_life,
+                Policy::default().certificate_lifetime,
             )?;
         }
 
@@ -152,7 +152,7 @@ pub(crate) async fn for_local(dir: &ClusterDir) -> Result<Export, CommandError> 
 /// Builds the export of a cluster on hosts.
 pub(crate) async fn for_hosts(admin: &Admin) -> Result<Export, CommandError> {
     let replica = admin.survey().await?.replica;
-    let state = &replica.register;
+    let state = &replica.state;
 
     let mut hosts = BTreeMap::new();
     for host in &state.hosts {

@@ -104,7 +104,7 @@ pub(crate) async fn run(args: &InspectArgs) -> Result<(), CommandError> {
         return Err(CommandError::new(ExitCode::Refused, message));
     }
 
-    let source = Inspection::of(&endpoints, &args.access()?).await?;
+    let source = Inspection::run(&endpoints, &args.access()?).await?;
     let description = Description::gather(&source).await?;
     match args.output {
         Format::Json => print_json(&description)?,

@@ -14,7 +14,7 @@ pub(crate) async fn inspect_source<'m>(
 ) -> Result<(Joiner<'m>, Inspection, Access), CommandError> {
     let spec = manifest.spec.join().cloned().unwrap_or_default();
     let access = Access::from_dirs(&spec)?;
-    let source = Inspection::of(&spec.endpoints, &access).await?;
+    let source = Inspection::run(&spec.endpoints, &access).await?;
 
     let password = ensure_password(dir)?;
     let joiner = Joiner { name: &manifest.name, spec: &manifest.spec, password, local };

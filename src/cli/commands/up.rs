@@ -73,7 +73,7 @@ pub(crate) async fn run(
     }
 
     let binaries = find_binaries(&args, &record).await?;
-    let metrics = Metrics::default().of_cluster("", &manifest.name);
+    let metrics = Metrics::default().for_cluster("", &manifest.name);
     if is_new && let Some(address) = args.http {
         listen(address).await.map_err(CommandError::failed)?;
     }
@@ -156,8 +156,8 @@ pub(crate) async fn dry_run(args: &UpArgs, manifest: &(String, Manifest)) -> Res
         Some(record) => {
             let spec = follow_in(&dir, &record, desired)
                 .map_err(|problems| manifest::refused(text, &file, &problems))?;
-            let mut changes = changes::of_spec(&record, &spec, &desired.users);
-            changes.extend(changes::of_logins(&Logins::read(&dir)?, &logins.sealed_for(&dir)?));
+            let mut changes = changes::to_spec(&record, &spec, &desired.users);
+            changes.extend(changes::to_logins(&Logins::read(&dir)?, &logins.sealed_for(&dir)?));
             crate::cli::manifest::show_changes(&record.name, &changes)?;
 
             let observed = Box::pin(observe(&dir)).await;
@@ -184,7 +184,7 @@ pub(crate) async fn dry_run(args: &UpArgs, manifest: &(String, Manifest)) -> Res
 }
 
 fn check_logins((text, manifest): &(String, Manifest)) -> Result<Logins<Password>, CommandError> {
-    Logins::of_manifest(text, &manifest.name).map_err(|error| CommandError::refused(&[error]))
+    Logins::from_manifest(text, &manifest.name).map_err(|error| CommandError::refused(&[error]))
 }
 
 async fn begin_join(
@@ -199,12 +199,12 @@ async fn begin_join(
     if binaries.get(join.version).is_none() {
         return Err(CommandError::failed(binaries.missing(join.version)));
     }
-    try_spec(dir, &binaries, &RecordFile::of_join(manifest, join))
+    try_spec(dir, &binaries, &RecordFile::from_join(manifest, join))
         .await
         .map_err(CommandError::from_first_trial)?;
 
     let migration = joiner.begin(&source, &access).await?;
-    let record = RecordFile::of_join(manifest, migration.join);
+    let record = RecordFile::from_join(manifest, migration.join);
     setup::record_join(dir, &migration.authorities, &record)?;
     Ok(record)
 }

@@ -16,7 +16,7 @@ impl Build {
     /// Derives the build information from `source`, which is a commit or the path of the source directory.
     ///
     /// For `cargo install --git`, that path contains the commit: `git/checkouts/NAME/COMMIT`.
-    pub fn of(source: &'static str) -> Self {
+    pub fn from_source(source: &'static str) -> Self {
         let commit = match source.split_once("/git/checkouts/") {
             Some((_, checkout)) => checkout.split('/').nth(1),
             None if source.is_empty() || source.contains('/') => None,
@@ -60,7 +60,7 @@ mod tests {
             ("53e7ceb", "53e7ceb"),
             ("/root/.cargo/git/checkouts/quorate-4f1c0b6d2a93e871/53e7ceb", "53e7ceb"),
         ] {
-            let build = Build::of(source);
+            let build = Build::from_source(source);
             let error = text(build, VersionOutput::Text).unwrap();
             assert!(error.contains(&format!("\ncommit  {shown}\n")), "{error}");
             let error: serde_json::Value =

@@ -128,11 +128,13 @@ async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         Command::Recover(args) => match args.which.target.location() {
             Local(dir) => {
                 let desired = cluster_dir::read_manifest(existing(&dir)?, None)?;
-                Box::pin(recover::run(LocalRestorer::new(dir, desired, None, &args.place), &args)).await
+                Box::pin(recover::run(LocalRestorer::new(dir, desired, None, &args.first_member), &args))
+                    .await
             }
             Hosts(dir) => {
                 let admin = Admin::open(dir)?;
-                Box::pin(recover::run(HostsRestorer::open(&admin, &args.place.etcd).await?, &args)).await
+                Box::pin(recover::run(HostsRestorer::open(&admin, &args.first_member.etcd).await?, &args))
+                    .await
             }
             Kubernetes => Box::pin(recover::run(KubernetesRestorer::open(&args.which).await?, &args)).await,
         },
@@ -190,7 +192,7 @@ async fn on_keys(command: KeyCommand<'_>) -> Result<(), CommandError> {
         Local(dir) => keys::run(Direct::new(existing(&dir)?, dir.root()), command).await,
         Hosts(dir) => {
             let admin = Admin::open(dir)?;
-            keys::run(Direct::new(&admin, admin.folder.root()), command).await
+            keys::run(Direct::new(&admin, admin.dir.root()), command).await
         }
         Kubernetes => {
             let server = which.target.server().await?;
@@ -230,7 +232,7 @@ async fn restore(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
         && args.file.is_none()
     {
         let admin = Admin::open(directory)?;
-        return restore::run(HostsRestorer::open(&admin, &args.place.etcd).await?, args).await;
+        return restore::run(HostsRestorer::open(&admin, &args.first_member.etcd).await?, args).await;
     }
 
     let local = ClusterDir::new(&dir.dir);
@@ -246,7 +248,8 @@ async fn restore(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
         return hosts::restore_with_manifest(dir, args, file, &desired).await;
     }
 
-    let restorer = LocalRestorer::new(ClusterDir::new(&dir.dir), desired, args.file.as_deref(), &args.place);
+    let restorer =
+        LocalRestorer::new(ClusterDir::new(&dir.dir), desired, args.file.as_deref(), &args.first_member);
     restore::run(restorer, args).await
 }
 

@@ -38,12 +38,12 @@ pub fn recorded(minor: Minor, store: &Path) -> Up {
 
 /// Returns the change log segments under a directory.
 pub fn log(store: &Path) -> Vec<SegmentName> {
-    objects(store, SegmentName::of)
+    objects(store, SegmentName::from_key)
 }
 
 /// Returns the change log marks under a directory.
 pub fn marks(store: &Path) -> Vec<Mark> {
-    objects(store, Mark::of)
+    objects(store, Mark::from_key)
 }
 
 fn objects<T>(store: &Path, parse: fn(&str) -> Option<T>) -> Vec<T> {

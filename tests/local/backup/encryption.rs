@@ -120,7 +120,8 @@ fn total_loss(minor: Minor) {
 
     runtime().block_on(async {
         let at = Some(RecoveryTarget::Revision(revision));
-        let source = Source { own: "demo".into(), url: url.into(), cluster: None, at, seen: None };
+        let source =
+            Source { own_cluster: "demo".into(), url: url.into(), cluster: None, at, highest_revision: None };
         let selection =
             quorate_backup::timeline::Selection { timeline: timeline.parse().ok(), ..Default::default() };
         let origin = Origin::select(&source, &selection, &[]).await.unwrap().unwrap();

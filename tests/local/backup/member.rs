@@ -28,18 +28,18 @@ fn a_member_bootstraps_from_a_backup() {
 
     let mut guard = Guard::prepare(&up.binary, "a", dir.path());
     let source = Source {
-        own: "prod/new".into(),
+        own_cluster: "prod/new".into(),
         url: url.clone(),
         cluster: None,
         at: None,
-        seen: Some(7_000_000_000),
+        highest_revision: Some(7_000_000_000),
     };
     guard.assignment.restores = Some(source);
     let forming = admission(ClusterState::New, std::slice::from_ref(&guard));
     guard.start();
     assert_eq!(guard.request_start(&forming).0, 200);
     let says = |guard: &Guard, expected: &str| {
-        let reason = || guard.state().and_then(|state| state.why).unwrap_or_default();
+        let reason = || guard.state().and_then(|state| state.reason).unwrap_or_default();
         wait_until(expected, || reason().contains(expected));
     };
     says(&guard, "the restore is refused: ");

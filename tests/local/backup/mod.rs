@@ -89,7 +89,7 @@ pub fn manifests(store: &Path) -> Vec<(BackupLocation, Manifest)> {
     for entry in fs::read_dir(store).unwrap().map(|entry| entry.unwrap().path()) {
         if entry.is_dir() {
             found.extend(manifests(&entry));
-        } else if let Some(location) = BackupLocation::of(entry.to_str().unwrap()) {
+        } else if let Some(location) = BackupLocation::from_key(entry.to_str().unwrap()) {
             found.push((location, serde_json::from_slice(&fs::read(&entry).unwrap()).unwrap()));
         }
     }

@@ -19,7 +19,13 @@ const DENIED: Rejection = (403, "AccessDenied", "Access Denied");
 
 /// Returns whether an optional restore of the cluster `new` finds data at a URL, or why it is refused.
 fn finds_data(url: &str, settings: &[(String, String)]) -> Result<bool, String> {
-    let source = Source { own: "new".into(), url: url.into(), cluster: None, at: None, seen: None };
+    let source = Source {
+        own_cluster: "new".into(),
+        url: url.into(),
+        cluster: None,
+        at: None,
+        highest_revision: None,
+    };
     let selection = Selection { optional: true, ..Selection::default() };
     let origin = runtime().block_on(Origin::select(&source, &selection, settings));
     origin.map(|origin| origin.is_some()).map_err(|error| error.to_string())
@@ -71,7 +77,7 @@ fn a_restore_respects_the_url_the_quota_and_the_limits() {
     let (location, _) = manifests(store.path()).remove(0);
 
     assert_eq!(finds_data(url, &[]), Ok(false), "a shared store");
-    assert_eq!(finds_data(&location.folder, &[]), Ok(true), "one backup of another cluster");
+    assert_eq!(finds_data(&location.dir, &[]), Ok(true), "one backup of another cluster");
 
     up.succeed(&["down", "--wipe", "--yes"]);
     up.join();

@@ -59,7 +59,7 @@ fn the_data_of_a_cluster_under_tls_with_authentication_is_replaced() {
     let (old, backup) = (state(&up), manifests(store.path()).remove(0));
     let lost = format!("every write after revision {}", backup.1.revision);
     let preview = succeeds(&restore(&up, &url, &["--dry-run", "--yes"]));
-    assert_contains_all(&preview, &[&backup.0.folder, &lost, "unchecked", "dry run: nothing was changed"]);
+    assert_contains_all(&preview, &[&backup.0.dir, &lost, "unchecked", "dry run: nothing was changed"]);
 
     let snapshot = format!("/{}", backup.0.snapshot());
     let intact = fs::read(&snapshot).unwrap();

@@ -15,7 +15,7 @@ use super::{listed, manifests, put};
 /// Copies a backup to a directory and returns the path of the copied snapshot.
 fn copy(location: &BackupLocation, to: &str) -> String {
     fs::create_dir_all(to).unwrap();
-    for file in fs::read_dir(&location.folder).unwrap().map(|file| file.unwrap()) {
+    for file in fs::read_dir(&location.dir).unwrap().map(|file| file.unwrap()) {
         fs::copy(file.path(), Path::new(to).join(file.file_name())).unwrap();
     }
     format!("{to}/snapshot.db")
@@ -25,7 +25,7 @@ fn copy(location: &BackupLocation, to: &str) -> String {
 pub fn backdated_copy(location: &BackupLocation, day: u8) -> BackupLocation {
     let dir = format!("{}/2020-01-{day:02}T00-00-00.000Z", location.timeline_dir());
     copy(location, &dir);
-    BackupLocation::of_dir(&dir).unwrap()
+    BackupLocation::from_dir(&dir).unwrap()
 }
 
 #[test]
@@ -41,8 +41,8 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
     let old = backdated_copy(&young, 1);
     // Retention must keep backups with another cluster ID or name, and directories that are not backups.
     let others = [
-        old.folder.replace(&old.cluster_id.to_string(), "abc"),
-        old.folder.replace("/demo/", "/demo2/"),
+        old.dir.replace(&old.cluster_id.to_string(), "abc"),
+        old.dir.replace("/demo/", "/demo2/"),
         format!("{}/notes", old.timeline_dir()),
     ];
     let others = others.map(|dir| copy(&young, &dir));
@@ -58,7 +58,7 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
     };
     assert_exit_code(&hold("keep", "yesterday", &[]), 2);
     assert_exit_code(&hold("keep", "2019-01-01T00:00:00Z", &[]), 4);
-    assert_exit_code(&hold("keep", &old.folder, &["--reason", "before\nthe upgrade"]), 0);
+    assert_exit_code(&hold("keep", &old.dir, &["--reason", "before\nthe upgrade"]), 0);
     assert_contains_all(&back_up(), &["retention 0 older than 14d deleted"]);
     assert_eq!(listed(&up, own, "retention"), [r#"kept: "before\nthe upgrade""#, "within 14d", "newest"]);
     for _ in 0..2 {
@@ -66,7 +66,7 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
     }
     assert_eq!(listed(&up, own, "retention")[0], "expired");
     assert_contains_all(&back_up(), &["verified  yes", "retention 1 older than 14d deleted"]);
-    assert!(!present(&old.folder) && others.iter().all(present) && present(&young.manifest()));
+    assert!(!present(&old.dir) && others.iter().all(present) && present(&young.manifest()));
 
     // With a change log, retention keeps the last verified backup before the cutoff and all later segments.
     let (verified, _) = manifests(store.path()).pop().unwrap();
@@ -74,8 +74,9 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
         .map(|location| location.manifest());
     put(&up, "later");
     fs::create_dir(SegmentName::dir(old.timeline_dir())).unwrap();
-    let log = [revision, revision + 1]
-        .map(|last| SegmentName { life: old.timeline_dir().into(), first: last, last, time: old.time }.key());
+    let log = [revision, revision + 1].map(|last| {
+        SegmentName { timeline_dir: old.timeline_dir().into(), first: last, last, time: old.time }.key()
+    });
     log.iter().for_each(|segment| fs::write(segment, "").unwrap());
     back_up();
     assert_eq!(
@@ -84,7 +85,7 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
     );
 
     // A backup that is known to be damaged does not take the place of that base.
-    fs::write(Path::new(&backdated_copy(&verified, 4).folder).join("failed-audit"), "").unwrap();
+    fs::write(Path::new(&backdated_copy(&verified, 4).dir).join("failed-audit"), "").unwrap();
     back_up();
     assert!(present(&backups[1]));
 }

@@ -42,7 +42,7 @@ fn up_takes_scheduled_backups_and_reports_the_result() {
     };
     assert_eq!(
         (&reported.place, reported.revision, reported.bytes),
-        (&location.folder, manifest.revision, manifest.size as i64)
+        (&location.dir, manifest.revision, manifest.size as i64)
     );
     assert_eq!(member_processes(&up), members, "the cluster was not disturbed");
 
@@ -56,7 +56,7 @@ fn up_takes_scheduled_backups_and_reports_the_result() {
     new.run();
     new.wait_ready(3);
     assert_eq!(with_client(&new, contents::all), with_client(&up, contents::all));
-    assert_contains_all(&message(&new.status(), "Restored"), &[&location.folder, "leases: 1 restored"]);
+    assert_contains_all(&message(&new.status(), "Restored"), &[&location.dir, "leases: 1 restored"]);
     let revision = put(&new, "later");
     assert_eq!(new.interrupt(), Some(0));
     new.run();

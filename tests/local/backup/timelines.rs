@@ -63,7 +63,7 @@ fn one_manifest_starts_empty_on_the_first_day_and_restores_after_a_disaster() {
     up.run();
     assert_ne!(up.join(), Some(0), "damaged backups are no reason to start empty");
     for location in locations {
-        fs::remove_dir_all(&location.folder).unwrap();
+        fs::remove_dir_all(&location.dir).unwrap();
         let _ = fs::remove_dir_all(format!("{}/log", location.timeline_dir()));
     }
     up.run();

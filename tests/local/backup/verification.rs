@@ -66,18 +66,18 @@ fn a_backup_that_differs_from_the_cluster_is_never_used() {
     assert_eq!(manifests(&path).len(), 3, "nothing was deleted");
     assert_contains_all(
         &restored(&up, url, "latest").1,
-        &[&good.folder, "skipped the backup of", "because it failed verification"],
+        &[&good.dir, "skipped the backup of", "because it failed verification"],
     );
 
     // A damaged manifest does not prevent listing or restoring the other backups.
     fs::write(good.manifest(), "{").unwrap();
-    assert_contains_all(&up.succeed(&["backup", "list", "--from", url]), &["FAILED", &old.folder]);
+    assert_contains_all(&up.succeed(&["backup", "list", "--from", url]), &["FAILED", &old.dir]);
     assert_contains_all(
         &assert_exit_code(&restore(&up, url, &[]), 3),
         &["manifest.json is damaged", "--nearest"],
     );
     assert_contains_all(
         &assert_exit_code(&restore(&up, url, &["--nearest"]), 3),
-        &["will be REPLACED", &old.folder],
+        &["will be REPLACED", &old.dir],
     );
 }

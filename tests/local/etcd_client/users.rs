@@ -25,7 +25,7 @@ async fn a_login_that_fails_without_a_quorum_is_not_reported_as_missing_credenti
 
     let login = Some(Login::new("root", Password::new("secret")));
     let http = Http::with(Credentials { login, ..Credentials::default() });
-    let member = MemberClient::new(endpoint(&cluster.members[0]), http, None).patient();
+    let member = MemberClient::new(endpoint(&cluster.members[0]), http, None).with_long_deadlines();
     let failure = member.read_database().await.unwrap_err();
     assert!(failure.message.starts_with("the login failed: ") && !failure.is_refusal(), "{failure}");
 }

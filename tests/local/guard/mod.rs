@@ -56,7 +56,10 @@ fn forms_a_cluster_and_lets_a_member_join(minor: Minor) {
     assert_eq!(guards[2].request_start(&initial).0, 200);
     guards[2].wait_ready();
     let state = guards[2].wait_phase(Phase::Running);
-    assert!(state.started && state.has_data() && state.since.is_some() && state.why.is_none(), "{state:?}");
+    assert!(
+        state.started && state.has_data() && state.since.is_some() && state.reason.is_none(),
+        "{state:?}"
+    );
 
     // A joining member waits until it is in the member list and its initial cluster matches that list.
     let mut joiner = Guard::prepare(&binary, "d", dir.path());
@@ -65,7 +68,7 @@ fn forms_a_cluster_and_lets_a_member_join(minor: Minor) {
     guards.push(joiner);
     let joining = admission(ClusterState::Existing, &guards);
     let wait_for_reason = |guard: &Guard, expected: &str| {
-        let reason = || guard.state().and_then(|state| state.why);
+        let reason = || guard.state().and_then(|state| state.reason);
         wait_until(expected, || reason().is_some_and(|reason| reason == expected));
     };
     let wrongly = admission(ClusterState::Existing, &guards[1..]);
@@ -142,7 +145,7 @@ fn etcd_restarts_only_with_its_own_data() {
     fs::rename(guards[0].data(), &aside).unwrap();
     guards[0].start();
     let state = guards[0].wait_phase(Phase::Refused);
-    let reason = state.why.as_ref().unwrap();
+    let reason = state.reason.as_ref().unwrap();
     let lost = "the data directory is empty, but the member has started before";
     assert!(reason.starts_with(&format!("{lost}, according to the marker on its volume")), "{reason}");
     assert!(state.started && !state.has_data());
@@ -156,7 +159,7 @@ fn etcd_restarts_only_with_its_own_data() {
     fs::remove_file(guards[0].volume.join("quorate.json")).unwrap();
     guards[0].forget_pod();
     guards[0].start();
-    let reason = guards[0].wait_phase(Phase::Refused).why.unwrap();
+    let reason = guards[0].wait_phase(Phase::Refused).reason.unwrap();
     assert!(reason.contains("no record that this member ever started on it"), "{reason}");
     guards[0].stop();
     guards[0].assignment.started = true;
@@ -179,7 +182,7 @@ fn etcd_restarts_only_with_its_own_data() {
     guards[1].start();
     assert_eq!(guards[1].request_start(&initial).0, 200, "the guard has not queried its peers yet");
     let state = guards[1].wait_phase(Phase::Refused);
-    assert!(state.why.unwrap().contains("according to its peers"));
+    assert!(state.reason.unwrap().contains("according to its peers"));
     assert!(state.started && guards[1].etcd().is_none());
 }
 
@@ -298,7 +301,7 @@ fn with_tls_the_guard_waits_for_certificates_and_transfers_leadership() {
     }
     wait_until("member c to report the missing certificate", || {
         let state = guards[2].state().unwrap();
-        state.phase == Phase::Waiting && state.why.is_some_and(|reason| reason.contains("peer.crt"))
+        state.phase == Phase::Waiting && state.reason.is_some_and(|reason| reason.contains("peer.crt"))
     });
     fs::rename(&away, &path).unwrap();
     for guard in &guards {
@@ -346,7 +349,7 @@ fn invalid_and_late_requests_are_rejected() {
         assert_eq!(code, expected, "{description} {header:?} {}: {response}", &body[..body.len().min(80)]);
     }
     assert_eq!(
-        guard.wait_phase(Phase::Waiting).why.unwrap(),
+        guard.wait_phase(Phase::Waiting).reason.unwrap(),
         "waiting for the operator to send the initial cluster configuration"
     );
 
@@ -387,7 +390,7 @@ fn the_volume_of_another_member_is_refused() {
     fs::write(guard.volume.join("quorate.json"), mark).unwrap();
     guard.assignment.started = true;
     guard.start();
-    let reason = guard.wait_phase(Phase::Refused).why.unwrap();
+    let reason = guard.wait_phase(Phase::Refused).reason.unwrap();
     assert!(
         reason.starts_with("the volume belongs to member z (UID uid-of-z); empty the volume"),
         "{reason}"
@@ -431,7 +434,7 @@ fn the_last_volume_becomes_a_single_member_cluster() {
     }
     let guard = &mut guards[0];
     guard.forget_pod();
-    (guard.assignment.started, guard.assignment.alone) = (true, true);
+    (guard.assignment.started, guard.assignment.is_sole_volume) = (true, true);
     guard.assignment.uid = "uid-of-its-next-life".into();
     guard.assignment.options.extra_args.insert("no-such-flag".into(), "1".into());
     guard.start();

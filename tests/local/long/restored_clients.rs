@@ -164,12 +164,8 @@ fn a_restore_passes_the_former_raft_index_or_says_that_clients_must_restart() {
                 (7000, true, None, false),
             ] {
                 let (name, folder) = (MemberName("seed".into()), tempfile::tempdir().unwrap());
-                let seed = Seed {
-                    name: &name,
-                    peer_url: "http://127.0.0.1:2380",
-                    token: "new",
-                    folder: folder.path(),
-                };
+                let seed =
+                    Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "new", dir: folder.path() };
                 let clients = ClientAccess {
                     admin: Some(new.clone()),
                     administrators: vec!["renamed".into()],

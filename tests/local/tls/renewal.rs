@@ -17,7 +17,7 @@ use super::{SECURED, all_authorities, authority, prepare, read, rotated, serves,
 
 /// Returns a policy with certificates that are valid for 30 s, and are therefore renewed after 20 s.
 fn short_lived() -> Policy {
-    Policy { leaf_life: SECONDS(30), ..fast_policy() }
+    Policy { certificate_lifetime: SECONDS(30), ..fast_policy() }
 }
 
 async fn reconcile_until(up: &Up, done: impl FnMut(&World, &Decision) -> bool) -> World {

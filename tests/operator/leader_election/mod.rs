@@ -48,7 +48,7 @@ impl Drop for Term {
 }
 
 pub fn elector(server: &Server, link: &Link, name: &str) -> (Elector, Arc<Metrics>) {
-    let metrics = Arc::new(Metrics::of_operator());
+    let metrics = Arc::new(Metrics::for_operator());
     (Elector::new(server.client(link), "default", "quorate", name, Arc::clone(&metrics)), metrics)
 }
 
@@ -128,7 +128,7 @@ async fn a_leader_that_cannot_renew_stops_before_another_starts() {
     let lost = first.hold().await;
     drop(term);
     assert!(
-        matches!(&lost, LeadershipLost::NotRenewed { why, .. } if why.contains("did not respond")),
+        matches!(&lost, LeadershipLost::NotRenewed { reason, .. } if reason.contains("did not respond")),
         "{lost}"
     );
     assert!(!is_leader(&metrics));

@@ -154,14 +154,14 @@ fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
 
 /// The metrics of `quorate up`.
 pub fn local_mode_metrics() -> Families {
-    let metrics = telemetry::metrics::Metrics::default().of_cluster("", "demo");
+    let metrics = telemetry::metrics::Metrics::default().for_cluster("", "demo");
     count_into(&metrics);
     read(&metrics.render().unwrap())
 }
 
 /// The metrics that an agent has in addition to those of `quorate up`.
 pub fn agent_metrics() -> Families {
-    let mut own = read(&telemetry::metrics::Metrics::of_agent(false).render().unwrap());
+    let mut own = read(&telemetry::metrics::Metrics::for_agent(false).render().unwrap());
     let local = local_mode_metrics();
     own.retain(|name, _| !local.contains_key(name));
     own
@@ -169,8 +169,8 @@ pub fn agent_metrics() -> Families {
 
 /// The metrics of `quorate operator`.
 pub fn operator_metrics() -> Families {
-    let metrics = telemetry::metrics::Metrics::of_operator();
-    let cluster = metrics.of_cluster("default", "demo");
+    let metrics = telemetry::metrics::Metrics::for_operator();
+    let cluster = metrics.for_cluster("default", "demo");
     count_into(&cluster);
 
     let operator = metrics.operator();

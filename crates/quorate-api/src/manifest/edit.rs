@@ -12,7 +12,7 @@ use super::{ManifestError, cluster_document, read};
 pub fn with_size(text: &str, size: i64) -> Result<String, ManifestError> {
     read(text)?;
     let document = cluster_document(text)?;
-    let refuse = |reason: &str| ManifestError::SizeNotEditable { why: reason.to_owned() };
+    let refuse = |reason: &str| ManifestError::SizeNotEditable { reason: reason.to_owned() };
 
     let nodes = yaml::outline(&document).map_err(|error| super::error::from_yaml(error.into(), &document))?;
     let node = nodes

@@ -66,10 +66,10 @@ pub enum ManifestError {
     #[error("{}", describe_unknown(.0))]
     UnknownFields(Vec<UnknownField>),
     /// `spec.size` is written in a way that cannot be edited automatically.
-    #[error("cannot update spec.size because {why}: edit the file manually")]
+    #[error("cannot update spec.size because {reason}: edit the file manually")]
     SizeNotEditable {
         /// The reason, as a clause that follows "because".
-        why: String,
+        reason: String,
     },
 }
 

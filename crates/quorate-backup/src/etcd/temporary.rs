@@ -58,7 +58,7 @@ pub enum ToolError {
     Refused(PathBuf, String),
     /// etcd exited or timed out before it became ready.
     #[error("cannot start a temporary etcd on the data: {0}")]
-    Silent(String),
+    NotReady(String),
     /// etcd crashed or had to be killed, so its database may be incomplete.
     #[error("the temporary etcd did not shut down cleanly; try again")]
     NotStopped,
@@ -237,7 +237,7 @@ impl TemporaryEtcd {
 
         let read = |name| fs::read_to_string(self.private_dir.join(name)).unwrap_or_default();
         let log = format!("{}\n{}", read("etcd.log"), read("stderr.log"));
-        Err(ToolError::Silent(error_line(&log)))
+        Err(ToolError::NotReady(error_line(&log)))
     }
 
     /// Returns a client that is authenticated as root.

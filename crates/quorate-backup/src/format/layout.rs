@@ -74,7 +74,7 @@ impl fmt::Display for Owner {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupLocation {
     /// The backup's directory, as a key in the store.
-    pub folder: String,
+    pub dir: String,
     /// The cluster that the backup belongs to.
     pub owner: Owner,
     /// The etcd cluster ID, which changes with every restore.
@@ -92,33 +92,33 @@ impl BackupLocation {
     /// Returns the location of a backup under `prefix`.
     pub(crate) fn on_timeline(prefix: &str, owner: Owner, timeline: TimelineId, time: Timestamp) -> Self {
         let dir = format!("{}/{timeline}/{}", owner_directory(prefix, &owner), format_time(time));
-        Self { folder: dir, owner, cluster_id: timeline.cluster_id, time }
+        Self { dir, owner, cluster_id: timeline.cluster_id, time }
     }
 
     /// Returns the directory of the backup's timeline.
     pub fn timeline_dir(&self) -> &str {
-        self.folder.rsplit_once('/').map_or("", |(timeline_dir, _)| timeline_dir)
+        self.dir.rsplit_once('/').map_or("", |(timeline_dir, _)| timeline_dir)
     }
 
     /// Parses the key of a manifest. Returns `None` for any other key.
-    pub fn of(key: &str) -> Option<Self> {
-        Self::of_dir(key.strip_suffix(MANIFEST)?.strip_suffix('/')?)
+    pub fn from_key(key: &str) -> Option<Self> {
+        Self::from_dir(key.strip_suffix(MANIFEST)?.strip_suffix('/')?)
     }
 
     /// Parses the key of a backup directory, without checking its contents.
-    pub fn of_dir(dir: &str) -> Option<Self> {
+    pub fn from_dir(dir: &str) -> Option<Self> {
         let mut parts = dir.rsplit('/');
         let time = parse_time(parts.next()?)?;
         let cluster_id = parts.next()?.parse::<TimelineId>().ok()?.cluster_id;
         let name = decode_name(parts.next()?)?;
         let namespace = decode_name(parts.next()?)?;
 
-        Some(Self { folder: dir.to_owned(), owner: Owner { namespace, name }, cluster_id, time })
+        Some(Self { dir: dir.to_owned(), owner: Owner { namespace, name }, cluster_id, time })
     }
 
     /// Returns the key of the snapshot, if it is neither compressed nor encrypted.
     pub fn snapshot(&self) -> String {
-        format!("{}/snapshot.db", self.folder)
+        format!("{}/snapshot.db", self.dir)
     }
 
     /// Returns the key of a snapshot with this encoding.
@@ -129,7 +129,7 @@ impl BackupLocation {
 
     /// Returns the key of the secrets of an encrypted backup.
     pub(crate) fn secrets(&self) -> String {
-        format!("{}/secrets.json.age", self.folder)
+        format!("{}/secrets.json.age", self.dir)
     }
 
     /// Returns every key that an object of the backup can have, except those of the manifest and the hold.
@@ -143,22 +143,22 @@ impl BackupLocation {
 
     /// Returns the key of the object that exempts the backup from retention.
     pub(crate) fn hold(&self) -> String {
-        format!("{}/keep.json", self.folder)
+        format!("{}/keep.json", self.dir)
     }
 
     /// Returns the key of the object that records damage in the backup or in the change log after it.
     pub(crate) fn failed_audit(&self) -> String {
-        format!("{}/failed-audit", self.folder)
+        format!("{}/failed-audit", self.dir)
     }
 
     /// Returns the key of the manifest.
     pub fn manifest(&self) -> String {
-        format!("{}/{MANIFEST}", self.folder)
+        format!("{}/{MANIFEST}", self.dir)
     }
 
     /// Returns the key of the verification result in a store that cannot replace the manifest.
     pub(crate) fn verdict(&self) -> String {
-        format!("{}/verdict.json", self.folder)
+        format!("{}/verdict.json", self.dir)
     }
 }
 
@@ -307,7 +307,8 @@ pub struct Manifest {
     pub verified: Option<Timestamp>,
     /// Whether verification found different data or a damaged file. Such a backup is never restored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub bad: bool,
+    #[serde(rename = "bad")]
+    pub is_damaged: bool,
     /// Whether a second member had the same hash as the member that sent the snapshot.
     #[serde(default)]
     pub confirmed: bool,
@@ -416,13 +417,13 @@ mod tests {
         ] {
             let backup = location(namespace, name, "2026-12-20T06:18:18Z");
             assert_eq!(
-                backup.folder.split('/').count(),
+                backup.dir.split('/').count(),
                 6,
                 "{} must have one directory for each name",
-                backup.folder
+                backup.dir
             );
-            assert!(!backup.folder.contains(".."), "{}", backup.folder);
-            assert_eq!(BackupLocation::of(&backup.manifest()).as_ref(), Some(&backup));
+            assert!(!backup.dir.contains(".."), "{}", backup.dir);
+            assert_eq!(BackupLocation::from_key(&backup.manifest()).as_ref(), Some(&backup));
         }
         for other in [
             "a/b/prod/demo/cdf8/2026-12-20T06-18-18.123Z/snapshot.db",
@@ -430,7 +431,7 @@ mod tests {
             "prod/demo/cdf8/yesterday/manifest.json",
             "manifest.json",
         ] {
-            assert_eq!(BackupLocation::of(other), None, "{other}");
+            assert_eq!(BackupLocation::from_key(other), None, "{other}");
         }
     }
 

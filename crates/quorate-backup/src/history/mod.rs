@@ -192,7 +192,7 @@ async fn is_long(
     }
 
     // This fails if the revision has been compacted.
-    member.page(&KeyRange::of_key(&[0]), first, 1).await?;
+    member.page(&KeyRange::from_key(&[0]), first, 1).await?;
     let has_grown = baseline
         .is_some_and(|baseline| baseline.suggests_long_history(report.revision, report.db_size_in_use));
     if has_grown || revisions > MAX_WATCHED_REVISIONS {

@@ -153,7 +153,7 @@ fn newest_verified(
     };
 
     Some(VerifiedBackup {
-        place: store.address(&backup.place),
+        place: store.address(&backup.location),
         revision: manifest.revision,
         bytes: manifest.size.cast_signed(),
         time: format!("{:.3}", manifest.time),
@@ -197,7 +197,7 @@ fn describe_damage(store: &Store, own: &Timeline) -> Option<String> {
         return None;
     }
 
-    let path = store.address(&backup.place);
+    let path = store.address(&backup.location);
     Some(format!(
         "a restore or `quorate backup verify` found damage in backup {path} or in the change log after it"
     ))
@@ -205,7 +205,7 @@ fn describe_damage(store: &Store, own: &Timeline) -> Option<String> {
 
 fn describe_refusal(refusal: &Refusal) -> String {
     match refusal {
-        Refusal::Unreachable { why, .. } => format!("the latest data cannot be restored: {why}"),
+        Refusal::Unreachable { reason, .. } => format!("the latest data cannot be restored: {reason}"),
         Refusal::Version { backup, cluster } => {
             format!("the last backup was taken with etcd {backup}, which etcd {cluster} cannot read")
         }
@@ -235,7 +235,7 @@ fn describe_loss(
     own: Option<&Timeline>,
 ) -> Option<String> {
     let path = request.expected.as_deref()?;
-    let expected = BackupLocation::of_dir(path)?;
+    let expected = BackupLocation::from_dir(path)?;
     if expected.cluster_id != request.cluster_id {
         return None;
     }
@@ -255,7 +255,7 @@ fn describe_loss(
     }
 
     let now = own.map(|own| own.loaded).unwrap_or_default();
-    if verified.any(|backup| is_same_or_newer(backup.place.time, expected.time, now)) {
+    if verified.any(|backup| is_same_or_newer(backup.location.time, expected.time, now)) {
         return None;
     }
 

@@ -68,12 +68,12 @@ pub async fn choose_timeline(
 
     let rivals = rivals(timelines, id);
     // The last rivals count only once the first ones are drills.
-    for rival in rivals.iter().rev() {
-        store.set_aside(&rival.directory, true).await?;
+    for competitor in rivals.iter().rev() {
+        store.set_aside(&competitor.directory, true).await?;
     }
 
     Ok(rivals
         .iter()
-        .map(|rival| format!("{} ({})", rival.id, rival.declared_origin()))
+        .map(|competitor| format!("{} ({})", competitor.id, competitor.declared_origin()))
         .collect())
 }

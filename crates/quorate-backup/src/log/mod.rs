@@ -134,7 +134,12 @@ impl Stored {
         let first = self.segment.revisions.first()?;
         let last = self.segment.revisions.last()?;
         let time = Timestamp::from_millisecond(last.time).unwrap_or_default();
-        Some(SegmentName { life: timeline_dir.to_owned(), first: first.revision, last: last.revision, time })
+        Some(SegmentName {
+            timeline_dir: timeline_dir.to_owned(),
+            first: first.revision,
+            last: last.revision,
+            time,
+        })
     }
 
     /// Returns the segment without its changes and leases.

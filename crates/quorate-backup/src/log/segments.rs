@@ -17,7 +17,7 @@ const LOG_DIR: &str = "/log/";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SegmentName {
     /// The directory of the timeline that the segment belongs to.
-    pub life: String,
+    pub timeline_dir: String,
     /// The first revision in the segment.
     pub first: i64,
     /// The last revision in the segment.
@@ -29,18 +29,18 @@ pub struct SegmentName {
 impl SegmentName {
     /// Returns the segment's key in the backup store.
     pub fn key(&self) -> String {
-        let Self { life: timeline_dir, first, last, time } = self;
+        let Self { timeline_dir, first, last, time } = self;
         format!("{timeline_dir}{LOG_DIR}{last:019}-{first:019}_{}", format_time(*time))
     }
 
     /// Parses the key of a segment. Returns `None` for any other key.
-    pub fn of(key: &str) -> Option<Self> {
+    pub fn from_key(key: &str) -> Option<Self> {
         let (timeline_dir, name) = key.rsplit_once(LOG_DIR)?;
         let (revisions, time) = name.split_once('_')?;
         let (last, first) = revisions.split_once('-')?;
 
         Some(Self {
-            life: timeline_dir.to_owned(),
+            timeline_dir: timeline_dir.to_owned(),
             first: first.parse().ok()?,
             last: last.parse().ok()?,
             time: parse_time(time)?,
@@ -88,7 +88,7 @@ impl Mark {
     }
 
     /// Parses the key of a mark. Returns `None` for any other key.
-    pub fn of(key: &str) -> Option<Self> {
+    pub fn from_key(key: &str) -> Option<Self> {
         let (_, name) = key.rsplit_once(LOG_DIR)?;
         let (revision, time) = name.split_once('.')?;
         Some(Self { revision: revision.parse().ok()?, time: parse_time(time)? })
@@ -185,7 +185,7 @@ mod tests {
 
     fn segment(first: i64, last: i64, second: i64) -> SegmentName {
         let time = Timestamp::from_second(second).unwrap();
-        SegmentName { life: "a/_/demo/cdf8".into(), first, last, time }
+        SegmentName { timeline_dir: "a/_/demo/cdf8".into(), first, last, time }
     }
 
     #[test]
@@ -193,13 +193,16 @@ mod tests {
         let name = segment(3, 12, 1_766_000_000);
         let key = "a/_/demo/cdf8/log/0000000000000000012-0000000000000000003_2025-12-17T19-33-20.000Z";
         assert_eq!(name.key(), key);
-        assert_eq!(SegmentName::of(key), Some(name));
+        assert_eq!(SegmentName::from_key(key), Some(name));
         for other in ["a/log/x", "a/log/1-2", "a/_/demo/cdf8/2025-12-17T19-33-20.000Z/manifest.json"] {
-            assert_eq!(SegmentName::of(other), None, "{other}");
+            assert_eq!(SegmentName::from_key(other), None, "{other}");
         }
         let mark = Mark { revision: 12, time: segment(0, 0, 5).time };
         let marked = mark.key("a/_/demo/cdf8");
-        assert_eq!((Mark::of(&marked), Mark::of(key), SegmentName::of(&marked)), (Some(mark), None, None));
+        assert_eq!(
+            (Mark::from_key(&marked), Mark::from_key(key), SegmentName::from_key(&marked)),
+            (Some(mark), None, None)
+        );
         assert!(key < marked.as_str() && marked < segment(13, 13, 0).key());
         let behind = |after| key > SegmentName::offset("a/_/demo/cdf8", after).as_str();
         assert!(behind(0) && behind(11) && !behind(12));

@@ -105,7 +105,7 @@ impl Request {
         let mut credentials = None;
         if let Some(origin) = select_in_pod(&self.source, &self.selection).await? {
             let origin = origin.unlock(pod::identities()?).await?;
-            credentials = origin.credentials(&Owner::named(&self.source.own).name).await?;
+            credentials = origin.credentials(&Owner::named(&self.source.own_cluster).name).await?;
         }
 
         part.encrypt(&credentials.unwrap_or_default()).ok_or(TransferError::Invalid)

@@ -81,12 +81,12 @@ pub enum PodError {
     #[error(transparent)]
     Backup(#[from] BackupError),
     /// No member is serving.
-    #[error("no member of cluster {cluster} is serving{}", why.as_ref().map(|why| format!(": {why}")).unwrap_or_default())]
+    #[error("no member of cluster {cluster} is serving{}", reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default())]
     NoMember {
         /// The name of the cluster.
         cluster: String,
         /// The error of the first member that did not respond.
-        why: Option<String>,
+        reason: Option<String>,
     },
     /// The base backup of the change log failed verification, or recording kept failing.
     #[error("{0}")]
@@ -233,7 +233,7 @@ impl PodWork {
             let error = reports.iter().find_map(|report| report.as_ref().err());
             return Err(PodError::NoMember {
                 cluster: self.cluster.clone(),
-                why: error.map(ToString::to_string),
+                reason: error.map(ToString::to_string),
             });
         };
         Ok((first, voters.collect()))
@@ -246,7 +246,7 @@ impl PodWork {
 /// Returns an error if a file of the Secret cannot be read.
 pub fn password() -> Result<Option<Password>, FileError> {
     let login = |name| files::read(&Path::new(pod::LOGIN).join(name));
-    Ok(Password::of_login(login("username")?.as_ref(), login("password")?.as_ref()))
+    Ok(Password::from_login(login("username")?.as_ref(), login("password")?.as_ref()))
 }
 
 /// Reads the mounted CAs and admin password.

@@ -32,7 +32,7 @@ pub(super) async fn other_voters(member: &MemberClient) -> Vec<MemberClient> {
         return Vec::new();
     };
 
-    let others = Vec::from_iter(urls.iter().map(|url| member.of_other(url)));
+    let others = Vec::from_iter(urls.iter().map(|url| member.with_client_url(url)));
     let reports = join_all(others.iter().map(MemberClient::report)).await;
     let candidates = others.iter().zip(&reports).filter_map(|(other, report)| {
         let report = report.as_ref().ok()?;

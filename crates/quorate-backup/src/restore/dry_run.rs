@@ -39,7 +39,7 @@ async fn check_data(origin: &mut Origin) -> Result<Vec<String>, RestoreError> {
     match origin {
         // The checksum was verified when the file was selected or created.
         Origin::File(_) | Origin::Survivor(..) => Ok(Vec::new()),
-        Origin::Folder(data) => {
+        Origin::DataDir(data) => {
             check_briefly(data)?;
             Ok(vec!["the write-ahead log and most of the database".to_owned()])
         }

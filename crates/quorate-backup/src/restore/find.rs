@@ -18,7 +18,8 @@ use crate::{
 #[serde(rename_all = "camelCase")]
 pub struct Source {
     /// The cluster that is being restored, as `NAMESPACE/NAME`.
-    pub own: String,
+    #[serde(rename = "own")]
+    pub own_cluster: String,
     /// The URL of the backup store, or the path of a snapshot or data directory.
     pub url: String,
     /// The cluster whose backup to restore, if the user named one.
@@ -29,7 +30,8 @@ pub struct Source {
     pub at: Option<RecoveryTarget>,
     /// The highest known revision of the data that the restore replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub seen: Option<i64>,
+    #[serde(rename = "seen")]
+    pub highest_revision: Option<i64>,
 }
 
 /// An error selecting a backup.
@@ -135,7 +137,7 @@ async fn load(
     selection: &Selection,
     damaged: &BTreeSet<String>,
 ) -> Result<Vec<Timeline>, LookupError> {
-    let named = BackupLocation::of_dir(store.prefix());
+    let named = BackupLocation::from_dir(store.prefix());
     let directories = directories(store, source, selection).await?;
     let has_choice = directories.len() > 1;
 
@@ -143,7 +145,7 @@ async fn load(
     for directory in directories {
         let mut timeline = store.timeline(directory, usize::MAX).await?;
         if let Some(named) = &named {
-            timeline.backups.retain(|backup| backup.place == *named);
+            timeline.backups.retain(|backup| backup.location == *named);
         }
         timeline.exclude(damaged);
 
@@ -215,7 +217,7 @@ async fn load_log_for(
 ) -> Result<(), StoreError> {
     let until = match target {
         Some(RecoveryTarget::Time(time)) => {
-            let names_backup = timeline.usable().any(|(backup, _)| backup.place.time == time);
+            let names_backup = timeline.usable().any(|(backup, _)| backup.location.time == time);
             if !names_backup {
                 load_moment(store, timeline, time, damaged).await?;
             }
@@ -242,7 +244,7 @@ async fn load_and_select(
     mut damaged: BTreeSet<String>,
 ) -> Result<FoundBackup, LookupError> {
     // The location of a backup selects that backup, and without a target none of the log.
-    let named = BackupLocation::of_dir(store.prefix());
+    let named = BackupLocation::from_dir(store.prefix());
     let at = source.at.or(named.map(|location| RecoveryTarget::Time(location.time)));
 
     let mut timelines = load(store, source, selection, &damaged).await?;
@@ -258,14 +260,14 @@ async fn load_and_select(
 
     let mut missing = choice.notes;
     if at.is_none()
-        && let Some(seen) = source.seen
+        && let Some(seen) = source.highest_revision
         && seen > revision
     {
         missing.push(format!("the cluster had reached revision {seen}, which is not in the store"));
     }
 
     Ok(FoundBackup {
-        location: choice.backup.place.clone(),
+        location: choice.backup.location.clone(),
         manifest: choice.manifest.clone(),
         newest: highest_seen(&timelines),
         chain: Chain { segments: choice.segments, gap: None },
@@ -293,7 +295,7 @@ async fn directories(
     source: &Source,
     selection: &Selection,
 ) -> Result<Vec<(TimelineId, String)>, LookupError> {
-    let own_name = Owner::named(&source.own);
+    let own_name = Owner::named(&source.own_cluster);
     let named = source.cluster.as_deref().map(Owner::named);
     let owner = named.as_ref().unwrap_or(&own_name);
     let mut direct = store.timelines_of(owner).await?;

@@ -57,7 +57,7 @@ pub struct Seed<'s> {
     /// before the restore must not be mistaken for members of the restored cluster.
     pub token: &'s str,
     /// The directory in which the `data` directory is created.
-    pub folder: &'s Path,
+    pub dir: &'s Path,
 }
 
 /// The result of a restore.
@@ -161,11 +161,11 @@ pub async fn restore(
     checked?;
     unpacked?;
 
-    let database = seed.folder.join(DATABASE);
+    let database = seed.dir.join(DATABASE);
     let suspended = crate::etcd::database::suspend_leases(&database).await?;
     let has_passwords = crate::etcd::database::has_passwords(&database).await?;
 
-    let etcd = TemporaryEtcd::start_with(binaries, seed.name, seed.folder, &[], Some(&[]))
+    let etcd = TemporaryEtcd::start_with(binaries, seed.name, seed.dir, &[], Some(&[]))
         .boxed()
         .await?;
     let Report { cluster_id, id, revision, db_size, db_size_in_use, .. } = etcd.report().await?;
@@ -176,8 +176,7 @@ pub async fn restore(
     if is_too_large {
         etcd.client().drop_history(revision).await?;
     }
-    if (is_fragmented || is_too_large) && check_free_space(seed.folder, db_size_in_use.unsigned_abs()).is_ok()
-    {
+    if (is_fragmented || is_too_large) && check_free_space(seed.dir, db_size_in_use.unsigned_abs()).is_ok() {
         etcd.client().defragment().await?;
     }
     check_quota(clients.quota, etcd.report().await?.db_size)?;
@@ -219,17 +218,17 @@ pub(super) async fn check_version(binaries: &EtcdBinaries, file: &Path) -> Resul
     };
 
     let output = binaries.etcdutl(&["version".to_owned()], None).await?;
-    let Some(binary_minor) = output.split_whitespace().find_map(Minor::of) else {
+    let Some(binary_minor) = output.split_whitespace().find_map(Minor::from_version) else {
         return Ok(());
     };
 
-    let (written, advice) = match Minor::of(&stored) {
+    let (written, advice) = match Minor::from_version(&stored) {
         Some(minor) if minor <= binary_minor => return Ok(()),
         Some(minor) => (minor.to_string(), format!("set spec.version to a {minor} release")),
         None => (stored, "use a release of Quorate that supports that version".to_owned()),
     };
 
-    Err(ToolError::Silent(format!(
+    Err(ToolError::NotReady(format!(
         "it was written by etcd {written}, which is newer than etcd {binary_minor}; {advice}"
     )))
 }
@@ -285,7 +284,7 @@ pub(super) async fn unpack_database(
     dir: &Path,
 ) -> Result<MemberName, ToolError> {
     let name = MemberName("copy".into());
-    let seed = Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "copy", folder: dir };
+    let seed = Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "copy", dir };
     unpack(binaries, file, &seed, &["--skip-hash-check"]).await?;
     Ok(name)
 }
@@ -299,7 +298,7 @@ async fn unpack(
 ) -> Result<(), ToolError> {
     let mut arguments = ["snapshot", "restore", &file.display().to_string()].map(str::to_owned).to_vec();
     let flags = [
-        ("data-dir", seed.folder.join("data").display().to_string()),
+        ("data-dir", seed.dir.join("data").display().to_string()),
         ("name", seed.name.0.clone()),
         ("initial-cluster", format!("{}={}", seed.name, seed.peer_url)),
         ("initial-advertise-peer-urls", seed.peer_url.to_owned()),
@@ -308,7 +307,7 @@ async fn unpack(
     arguments.extend(flags.into_iter().map(|(name, value)| format!("--{name}={value}")));
     arguments.extend(extra.iter().map(|&flag| flag.to_owned()));
 
-    binaries.etcdutl(&arguments, Some(&seed.folder.join(DATABASE))).await.map(drop)
+    binaries.etcdutl(&arguments, Some(&seed.dir.join(DATABASE))).await.map(drop)
 }
 
 #[cfg(test)]

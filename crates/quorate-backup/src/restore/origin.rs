@@ -91,7 +91,7 @@ pub enum Origin {
     /// A snapshot in an object store or an encoded snapshot file, and its size. The store's URL names the object itself.
     Object(Store, u64),
     /// The data directory of a stopped etcd.
-    Folder(PathBuf),
+    DataDir(PathBuf),
     /// A snapshot of the data of a surviving member of this cluster.
     Survivor(MemberName, PathBuf),
     /// A backup, and the change log from there to the recovery target.
@@ -125,9 +125,12 @@ impl Origin {
             Ok(None) | Err(SelectError::Refused(_, Refusal::NoDirectory)) => ChoiceError::Empty,
             Err(SelectError::Refused(_, Refusal::NoBackup(error))) => error,
             Err(SelectError::Refused(url, refusal)) => {
-                return Err(
-                    StoreError::Failed { doing: "reading", place: url, why: refusal.to_string() }.into()
-                );
+                return Err(StoreError::Failed {
+                    operation: "reading",
+                    location: url,
+                    reason: refusal.to_string(),
+                }
+                .into());
             }
         };
 
@@ -170,7 +173,7 @@ impl Origin {
                     None => return refused(Refusal::NoBackup(ChoiceError::Empty)),
                 }
             }
-            [data] => Self::Folder(data.clone()),
+            [data] => Self::DataDir(data.clone()),
             several => return Err(RestoreError::Several(several.to_vec()).into()),
         };
 
@@ -213,7 +216,7 @@ impl Origin {
 
                 Ok(Self::Backup(store, found, at))
             }
-            Self::File(_) | Self::Folder(_) | Self::Survivor(..) => Ok(self),
+            Self::File(_) | Self::DataDir(_) | Self::Survivor(..) => Ok(self),
         }
     }
 
@@ -256,7 +259,7 @@ impl Origin {
         clients: impl Future<Output = ClientAccess>,
         on_progress: OnProgress<'_>,
     ) -> Result<(Restored, Option<Branch>), RestoreError> {
-        let work = seed.folder.join("fetched");
+        let work = seed.dir.join("fetched");
         files::create_empty_dir(&work)?;
         let Fetched { file, notes, newest, parent, raft_index } =
             self.fetch(binaries, &work, on_progress).await?;
@@ -286,7 +289,7 @@ impl Origin {
 
         match self {
             Self::File(path) | Self::Survivor(_, path) => file.clone_from(path),
-            Self::Folder(data) => {
+            Self::DataDir(data) => {
                 let salvaged = Box::pin(salvage(binaries, data, work, on_progress)).await?;
                 file = salvaged.file;
                 notes.extend(salvaged.loss.map(|loss| ("lost".to_owned(), loss)));
@@ -402,8 +405,8 @@ pub(crate) async fn choose_again(
 
     let key = unusable_key(store, found, &error);
     found.without(store, key).await?.map_err(|refusal| {
-        if let StoreError::Damaged { why, .. } | StoreError::Failed { why, .. } = &mut error {
-            *why = format!("{why}. Without it, {refusal}");
+        if let StoreError::Damaged { reason, .. } | StoreError::Failed { reason, .. } = &mut error {
+            *reason = format!("{reason}. Without it, {refusal}");
         }
         error
     })
@@ -454,7 +457,7 @@ fn describe(store: &Store, found: &FoundBackup) -> String {
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::File(path) | Self::Folder(path) => path.display().fmt(f),
+            Self::File(path) | Self::DataDir(path) => path.display().fmt(f),
             Self::Object(store, _) => f.write_str(&store.url_for(store.prefix())),
             Self::Survivor(name, _) => write!(f, "the data of member {name}"),
             Self::Backup(store, found, _) => f.write_str(&describe(store, found)),

@@ -173,7 +173,7 @@ async fn start_with_wal(binaries: &EtcdBinaries, copy: &Path) -> Result<Option<T
 
     let name = MemberName("salvaged".into());
     match TemporaryEtcd::start(binaries, &name, copy, &["--force-new-cluster"]).await {
-        Err(ToolError::Silent(_)) if rejects_data(&failure_log(copy)?) => Ok(None),
+        Err(ToolError::NotReady(_)) if rejects_data(&failure_log(copy)?) => Ok(None),
         started => started.map(Some),
     }
 }

@@ -30,7 +30,7 @@ pub(crate) async fn expire(
             && (expires <= now || taken < oldest)
         {
             positions.push(position);
-            expired.push(backup.place.clone());
+            expired.push(backup.location.clone());
         }
     }
     let (Some(&first), Some(&last)) = (positions.first(), positions.last()) else {
@@ -51,13 +51,13 @@ pub(crate) async fn expire(
 
     let redundant = redundant(timeline, &expired);
     store.delete_backups(&redundant).await?;
-    timeline.backups.retain(|backup| !redundant.contains(&backup.place));
+    timeline.backups.retain(|backup| !redundant.contains(&backup.location));
     Ok(())
 }
 
 fn backup_point(timeline: &Timeline, position: usize) -> Option<Point> {
     let backup = timeline.backups.get(position)?;
-    Some(Point { revision: backup.revision()?, time: backup.place.time })
+    Some(Point { revision: backup.revision()?, time: backup.location.time })
 }
 
 /// Returns those of `expired` that nobody keeps, and whose state the change log reaches from a backup that stays.
@@ -65,13 +65,13 @@ fn redundant(timeline: &Timeline, expired: &[BackupLocation]) -> Vec<BackupLocat
     let mut base = None;
     let mut redundant = Vec::new();
     for backup in &timeline.backups {
-        let is_unwanted = expired.contains(&backup.place) && backup.hold.is_none();
+        let is_unwanted = expired.contains(&backup.location) && backup.hold.is_none();
 
         if backup.failed_audit {
             // The damage may be in the change log after this backup, and the backup is the only record of that.
             base = None;
         } else if is_unwanted && is_covered(timeline, backup, base) {
-            redundant.push(backup.place.clone());
+            redundant.push(backup.location.clone());
         } else if backup.is_verified()
             && let Some(manifest) = backup.usable()
         {

@@ -72,7 +72,7 @@ pub fn retained(timelines: &[Timeline], timeline: &Timeline, backup: &Backup) ->
     let position = timeline
         .backups
         .iter()
-        .position(|other| other.place == backup.place)
+        .position(|other| other.location == backup.location)
         .unwrap_or_default();
     let mut later = timeline.backups.iter().zip(timeline.taken_by()).skip(position);
     let taken = later.next().map_or(Timestamp::MAX, |(_, taken)| taken);
@@ -104,7 +104,7 @@ fn last_run(timeline: &Timeline) -> Option<(Timestamp, String)> {
         .filter(|backup| backup.is_verified())
         .find_map(|backup| {
             let period = backup.manifest.as_ref().ok()?.retention.clone()?;
-            Some((schedule::oldest(&period, backup.place.time)?, period))
+            Some((schedule::oldest(&period, backup.location.time)?, period))
         })
 }
 
@@ -158,7 +158,7 @@ pub(super) async fn make_room(
 fn confirmed_present(timeline: &Timeline, verified: &BackupLocation, now: Timestamp) -> Timestamp {
     let newest_other = timeline
         .usable()
-        .map(|(backup, _)| backup.place.time)
+        .map(|(backup, _)| backup.location.time)
         .filter(|time| *time != verified.time && !is_future(*time, verified.time))
         .max();
     newest_other.unwrap_or(Timestamp::MIN).min(now)
@@ -232,7 +232,7 @@ async fn delete_expired(
     let is_needed = |name: &SegmentName| is_segment_needed(name, base);
 
     let mut log = store.start_of_log(&timeline.directory, is_needed).await?;
-    let has_segments = log.iter().any(|key| SegmentName::of(key).is_some());
+    let has_segments = log.iter().any(|key| SegmentName::from_key(key).is_some());
     if has_segments {
         match base_index {
             Some(index) => expired.truncate(index),
@@ -241,12 +241,12 @@ async fn delete_expired(
     }
 
     expired.retain(|backup| backup.hold.is_none());
-    let locations: Vec<_> = expired.iter().map(|backup| backup.place.clone()).collect();
+    let locations: Vec<_> = expired.iter().map(|backup| backup.location.clone()).collect();
     store.delete_backups(&locations).await?;
 
-    log.retain(|key| match SegmentName::of(key.trim_end_matches(DAMAGED)) {
-        Some(name) => name.life == timeline.directory && !is_needed(&name),
-        None => Mark::of(key).is_some_and(|mark| mark.time < oldest),
+    log.retain(|key| match SegmentName::from_key(key.trim_end_matches(DAMAGED)) {
+        Some(name) => name.timeline_dir == timeline.directory && !is_needed(&name),
+        None => Mark::from_key(key).is_some_and(|mark| mark.time < oldest),
     });
     store.delete(&timeline.directory, &log).await?;
 
@@ -262,7 +262,7 @@ fn is_segment_needed(segment: &SegmentName, base: Option<&Backup>) -> bool {
     match base.revision() {
         Some(revision) => segment.last > revision,
         // The manifest is archived, so the log is kept from well before its time.
-        None => segment.time >= before_uploads(base.place.time),
+        None => segment.time >= before_uploads(base.location.time),
     }
 }
 
@@ -278,7 +278,7 @@ mod tests {
     /// Returns how many backups a period of 10 days lets expire. Each is given by its day, and the last has just been taken.
     fn expired(days: &[i64]) -> usize {
         let mut timeline = timeline(&Vec::from_iter((1..).zip(days.iter().map(|day| day * 86_400))));
-        let newest = timeline.backups.last().unwrap().place.clone();
+        let newest = timeline.backups.last().unwrap().location.clone();
         timeline.loaded = newest.time;
         let oldest = schedule::oldest("10d", confirmed_present(&timeline, &newest, newest.time));
         count_expired(&timeline, oldest.unwrap_or(Timestamp::MIN))

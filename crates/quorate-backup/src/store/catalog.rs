@@ -38,7 +38,7 @@ impl Store {
     /// Returns the backup directories at any depth under the store's URL, including those of unfinished uploads,
     /// sorted by cluster and then oldest first.
     pub(crate) async fn discover(&self) -> Result<Vec<BackupLocation>, StoreError> {
-        if let Some(location) = BackupLocation::of_dir(self.prefix()) {
+        if let Some(location) = BackupLocation::from_dir(self.prefix()) {
             return Ok(vec![location]);
         }
 
@@ -51,7 +51,8 @@ impl Store {
                 Err(error) => return Err(error),
             };
 
-            let backups: Vec<_> = children.iter().filter_map(|child| BackupLocation::of_dir(child)).collect();
+            let backups: Vec<_> =
+                children.iter().filter_map(|child| BackupLocation::from_dir(child)).collect();
             if backups.is_empty() && depth < MAX_DEPTH {
                 pending.extend(children.into_iter().map(|child| (child, depth + 1)));
             }
@@ -192,7 +193,7 @@ impl Store {
     async fn load_backups(&self, timeline: &mut Timeline, usable: usize) -> Result<(), StoreError> {
         let children = self.directories(&timeline.directory).await?;
         let mut locations: Vec<_> =
-            children.iter().filter_map(|child| BackupLocation::of_dir(child)).collect();
+            children.iter().filter_map(|child| BackupLocation::from_dir(child)).collect();
         locations.sort_by_key(|location| std::cmp::Reverse(location.time));
 
         let read = async |location: BackupLocation| {

@@ -83,7 +83,7 @@ impl Store {
         let names = files::names(self.url_for(timeline_dir).as_ref())?;
         let locations = names
             .iter()
-            .filter_map(|name| BackupLocation::of_dir(&format!("{timeline_dir}/{name}")));
+            .filter_map(|name| BackupLocation::from_dir(&format!("{timeline_dir}/{name}")));
 
         for location in locations.filter(|location| location.time < before) {
             for key in location.contents().chain([location.manifest()]) {

@@ -50,7 +50,9 @@ impl Store {
 
                 let mut objects = self.listing(&dir, &offset);
                 while let Some(object) = objects.try_next().await? {
-                    if SegmentName::of(object.location.as_ref()).is_some_and(|name| Some(name.first) <= end) {
+                    if SegmentName::from_key(object.location.as_ref())
+                        .is_some_and(|name| Some(name.first) <= end)
+                    {
                         add(timeline, &object);
                     }
                 }
@@ -97,8 +99,12 @@ impl Store {
                     && last + 1 < next
                 {
                     let time = timeline.log.segments.last().map(|name| name.time).unwrap_or_default();
-                    let skipped =
-                        SegmentName { life: timeline_dir.clone(), first: last + 1, last: next - 1, time };
+                    let skipped = SegmentName {
+                        timeline_dir: timeline_dir.clone(),
+                        first: last + 1,
+                        last: next - 1,
+                        time,
+                    };
                     objects = self.listing(&dir, &SegmentName::offset(&timeline_dir, skipped.last));
                     timeline.log.segments.push(skipped);
                 }
@@ -122,7 +128,7 @@ impl Store {
             while let Some(object) = objects.try_next().await? {
                 keys.push(object.location.to_string());
                 if self.is_ordered()
-                    && SegmentName::of(object.location.as_ref()).is_some_and(|name| is_needed(&name))
+                    && SegmentName::from_key(object.location.as_ref()).is_some_and(|name| is_needed(&name))
                 {
                     break;
                 }
@@ -142,7 +148,7 @@ impl Store {
         let dir = SegmentName::dir(timeline_dir);
         let offset = SegmentName::offset(timeline_dir, after);
         let sizes = self.listing(&dir, &offset).try_filter_map(async |object| {
-            Ok(SegmentName::of(object.location.as_ref()).map(|name| (name, object.size)))
+            Ok(SegmentName::from_key(object.location.as_ref()).map(|name| (name, object.size)))
         });
         self.with_deadline(LISTING, &dir, sizes.try_collect()).await
     }
@@ -162,9 +168,9 @@ impl Store {
 fn add(timeline: &mut Timeline, object: &ObjectMeta) -> Option<(i64, i64)> {
     let key: &str = object.location.as_ref();
     timeline.damaged.extend(key.strip_suffix(DAMAGED).map(str::to_owned));
-    timeline.log.marks.extend(Mark::of(key));
+    timeline.log.marks.extend(Mark::from_key(key));
 
-    let name = SegmentName::of(key)?;
+    let name = SegmentName::from_key(key)?;
     if object.size <= HASH as u64 {
         // An empty segment is lost, but its name still shows how far the cluster had come.
         timeline.log.marks.push(Mark { revision: name.last, time: name.time });
@@ -198,8 +204,12 @@ mod tests {
         let disk = Store::open(dir.path().to_str().unwrap(), &[]).unwrap();
         let life = format!("{}/_/demo/1", disk.prefix());
         for revision in [3, 1, 5, 2, 4] {
-            let name =
-                SegmentName { life: life.clone(), first: revision, last: revision, time: at(revision) };
+            let name = SegmentName {
+                timeline_dir: life.clone(),
+                first: revision,
+                last: revision,
+                time: at(revision),
+            };
             disk.put(&name.key(), Vec::new()).await.unwrap();
         }
         for (bucket, expected) in [("a--usw2-az1--x-s3", 5), ("a--usw2-az1--xa-s3", 5), ("general", 1)] {

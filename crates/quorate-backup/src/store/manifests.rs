@@ -81,7 +81,7 @@ impl Store {
                     return Err(self.damaged(&key, "its SHA-256 does not match the manifest"));
                 }
 
-                let json = self.decode(&location.folder, bytes, MAX_METADATA).await?;
+                let json = self.decode(&location.dir, bytes, MAX_METADATA).await?;
                 // The parser's message is omitted, because it may quote a private key.
                 serde_json::from_slice(&json).map_err(|_| self.damaged(&key, "it is not valid JSON"))?
             }
@@ -209,7 +209,7 @@ impl Store {
         }
 
         // A failed verification is the more useful message.
-        if manifest.bad {
+        if manifest.is_damaged {
             damage = None;
         }
 
@@ -238,7 +238,7 @@ impl Store {
         let Some(stored) = self.parse(&location.manifest()).await? else {
             return Ok(None);
         };
-        if stored.manifest.verified.is_some() || stored.manifest.bad {
+        if stored.manifest.verified.is_some() || stored.manifest.is_damaged {
             return Ok(Some(stored));
         }
 

@@ -33,7 +33,7 @@ impl Store {
     /// # Errors
     /// Returns an error if the hold cannot be deleted.
     pub async fn release(&self, location: &BackupLocation) -> Result<(), StoreError> {
-        self.delete(&location.folder, &[location.hold()]).await
+        self.delete(&location.dir, &[location.hold()]).await
     }
 
     /// Records whether an audit has found damage in a backup or in the change log after it.
@@ -92,12 +92,12 @@ impl Store {
 
     /// Returns the key of the snapshot if damage was found in it.
     async fn inspect_backup(&self, backup: &mut Backup) -> Result<Option<String>, StoreError> {
-        backup.failed_audit = self.size(&backup.place.failed_audit()).await?.is_some();
-        let snapshot = backup.place.snapshot();
+        backup.failed_audit = self.size(&backup.location.failed_audit()).await?.is_some();
+        let snapshot = backup.location.snapshot();
         let is_damaged = backup.failed_audit && self.size(&format!("{snapshot}{DAMAGED}")).await?.is_some();
         let damaged = is_damaged.then_some(snapshot);
 
-        backup.hold = match self.read(&backup.place.hold(), super::MAX_METADATA).await {
+        backup.hold = match self.read(&backup.location.hold(), super::MAX_METADATA).await {
             Err(error) if error.is_unusable_object() => Some(Hold::default()),
             read => read?.map(|bytes| serde_json::from_slice(&bytes).unwrap_or_default()),
         };
@@ -107,7 +107,7 @@ impl Store {
         }
 
         // Only a read shows the tier. S3 archives no small objects by default, so the manifest may still be readable.
-        let key = backup.place.encoded_snapshot(&backup.encoding);
+        let key = backup.location.encoded_snapshot(&backup.encoding);
         match self.optional(&key, self.inner.get_range(&path(&key), 0..1)).await {
             Ok(_) => {}
             Err(error) if error.is_archived() => {

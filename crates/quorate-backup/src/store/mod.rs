@@ -58,31 +58,31 @@ pub enum StoreError {
     )]
     Unknown(String),
     /// The URL or the settings of the store are invalid.
-    #[error("cannot use {url} as a backup store: {why}")]
+    #[error("cannot use {url} as a backup store: {reason}")]
     Settings {
         /// The URL, or a placeholder if it may contain credentials.
         url: String,
         /// The cause.
-        why: String,
+        reason: String,
     },
     /// A request was rejected or timed out.
-    #[error("{doing} {place} failed: {why}")]
+    #[error("{operation} {location} failed: {reason}")]
     Failed {
         /// `writing`, `reading`, `reading the archived object`, `listing`, `deleting`, `creating`, `decrypting` or
         /// `finding space for`.
-        doing: &'static str,
+        operation: &'static str,
         /// The URL or path of the object or directory.
-        place: String,
+        location: String,
         /// The store's error message, followed by advice where there is any.
-        why: String,
+        reason: String,
     },
     /// A stored object is corrupt.
-    #[error("{place} is damaged: {why}")]
+    #[error("{location} is damaged: {reason}")]
     Damaged {
         /// The URL or path of the object.
-        place: String,
+        location: String,
         /// The check that failed.
-        why: String,
+        reason: String,
     },
     /// A local file operation failed.
     #[error(transparent)]
@@ -101,17 +101,17 @@ const FULL_ADVICE: &str = "the next backup deletes expired backups first, so sho
 impl StoreError {
     /// Returns whether a write failed because the store is full.
     pub(crate) fn is_full(&self) -> bool {
-        matches!(self, Self::Failed { doing: FINDING_SPACE, .. })
+        matches!(self, Self::Failed { operation: FINDING_SPACE, .. })
     }
 
     /// Returns whether an object is encrypted and the private key is missing or wrong. The object is not damaged.
     pub fn needs_key(&self) -> bool {
-        matches!(self, Self::Failed { doing: DECRYPTING, .. })
+        matches!(self, Self::Failed { operation: DECRYPTING, .. })
     }
 
     /// Returns whether an object is in an archive tier.
     pub fn is_archived(&self) -> bool {
-        matches!(self, Self::Failed { doing: READING_ARCHIVED, .. })
+        matches!(self, Self::Failed { operation: READING_ARCHIVED, .. })
     }
 
     /// Returns whether one object is damaged or archived, while the rest of the store may be usable.
@@ -121,12 +121,12 @@ impl StoreError {
 
     /// Returns whether the credentials may not list the store. `object_store` reports this only as text.
     pub(crate) fn is_listing_denied(&self) -> bool {
-        let Self::Failed { doing: LISTING, why, .. } = self else {
+        let Self::Failed { operation: LISTING, reason, .. } = self else {
             return false;
         };
 
         let denials = ["AccessDenied", "AuthorizationPermissionMismatch", "403 Forbidden"];
-        denials.iter().any(|text| why.contains(text))
+        denials.iter().any(|text| reason.contains(text))
     }
 }
 
@@ -176,14 +176,14 @@ impl Store {
 
     /// Returns the URL or path of a backup.
     pub fn address(&self, location: &BackupLocation) -> String {
-        format!("{}{}", self.base, location.folder)
+        format!("{}{}", self.base, location.dir)
     }
 
     /// Returns a client for the prefix that a backup was written to. The URL of a restore may point above or below it.
     #[must_use]
     pub fn above(&self, location: &BackupLocation) -> Self {
         // The key ends in NAMESPACE/NAME/TIMELINE/TIME.
-        let prefix = location.folder.rsplitn(5, '/').nth(4).unwrap_or_default();
+        let prefix = location.dir.rsplitn(5, '/').nth(4).unwrap_or_default();
         Self { prefix: path(prefix), ..self.clone() }
     }
 
@@ -276,7 +276,7 @@ impl Store {
     pub(super) async fn delete_backups(&self, locations: &[BackupLocation]) -> Result<(), StoreError> {
         let deletions = Vec::from_iter(locations.iter().map(async |location| {
             // The manifest goes first, so that a partially deleted backup never looks complete.
-            self.delete(&location.folder, &[location.manifest()]).await?;
+            self.delete(&location.dir, &[location.manifest()]).await?;
             self.delete_contents(location).await
         }));
         futures::stream::iter(deletions).buffered(READS).try_collect().await
@@ -284,9 +284,9 @@ impl Store {
 
     /// Deletes the objects of a backup that has no manifest.
     pub(super) async fn delete_contents(&self, location: &BackupLocation) -> Result<(), StoreError> {
-        let existing = self.keys(&location.folder).await?;
+        let existing = self.keys(&location.dir).await?;
         let keys: Vec<_> = location.contents().filter(|key| existing.contains(key)).collect();
-        self.delete(&location.folder, &keys).await
+        self.delete(&location.dir, &keys).await
     }
 
     async fn with_deadline<T>(
@@ -309,7 +309,7 @@ impl Store {
     }
 
     fn failed(&self, action: &'static str, key: &str, reason: String) -> StoreError {
-        StoreError::Failed { doing: action, place: self.url_for(key), why: reason }
+        StoreError::Failed { operation: action, location: self.url_for(key), reason }
     }
 
     fn full(&self, key: &str, reason: &str) -> StoreError {
@@ -317,7 +317,7 @@ impl Store {
     }
 
     fn damaged(&self, key: &str, reason: impl Into<String>) -> StoreError {
-        StoreError::Damaged { place: self.url_for(key), why: reason.into() }
+        StoreError::Damaged { location: self.url_for(key), reason: reason.into() }
     }
 
     fn undecodable(&self, key: &str, error: DecodeError) -> StoreError {

@@ -38,7 +38,7 @@ impl Store {
     /// # Errors
     /// Returns an error if the URL or the settings are invalid.
     pub fn open(url: &str, settings: &[(String, String)]) -> Result<Self, StoreError> {
-        let unusable = |reason: String| StoreError::Settings { url: url.to_owned(), why: reason };
+        let unusable = |reason: String| StoreError::Settings { url: url.to_owned(), reason };
         let (scheme, rest) = match url.split_once("://") {
             Some((scheme, rest)) => (scheme.to_ascii_lowercase(), rest),
             None if url.is_empty() => return Err(StoreError::Unknown(url.to_owned())),
@@ -58,7 +58,7 @@ impl Store {
             let reason = "it must not contain credentials or an endpoint; pass them as settings, such as \
                        AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT"
                 .into();
-            return Err(StoreError::Settings { url: "the URL".into(), why: reason });
+            return Err(StoreError::Settings { url: "the URL".into(), reason });
         }
 
         let cloud = Cloud::from_scheme(&scheme).ok_or_else(|| StoreError::Unknown(url.to_owned()))?;
@@ -117,7 +117,7 @@ pub(super) async fn detached<T: Send + 'static>(
     url: &str,
     work: impl FnOnce(&str) -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, StoreError> {
-    let unusable = |reason: String| StoreError::Settings { url: url.to_owned(), why: reason };
+    let unusable = |reason: String| StoreError::Settings { url: url.to_owned(), reason };
     let task = async {
         let lock = Arc::clone(OPENING.lock().await.entry(url.to_owned()).or_default());
         let guard = lock.lock_owned().await;

@@ -93,7 +93,7 @@ impl ClusterCredentials {
 
     pub(crate) fn included_cas(&self) -> Sides<IncludedCas> {
         Sides::each(|side| {
-            let certificates = Authorities::of(self.authorities.get(side)).observed();
+            let certificates = Authorities::from_entries(self.authorities.get(side)).observed();
             IncludedCas { trusted: certificates.trusted(), issuer: certificates.issuer }
         })
     }

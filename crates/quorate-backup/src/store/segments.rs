@@ -32,7 +32,7 @@ impl Store {
                 .map_err(|error: io::Error| self.failed("writing", &key, error.to_string()))?;
         }
 
-        self.create_dir(&SegmentName::dir(&name.life)).await?;
+        self.create_dir(&SegmentName::dir(&name.timeline_dir)).await?;
         self.put(&key, bytes).await
     }
 
@@ -98,14 +98,14 @@ impl Store {
         error: &StoreError,
         names: &'n [SegmentName],
     ) -> Option<&'n SegmentName> {
-        let (StoreError::Damaged { place, .. } | StoreError::Failed { place, .. }) = error else {
+        let (StoreError::Damaged { location, .. } | StoreError::Failed { location, .. }) = error else {
             return None;
         };
         if !error.is_unusable_object() {
             return None;
         }
 
-        names.iter().find(|name| self.url_for(&name.key()) == *place)
+        names.iter().find(|name| self.url_for(&name.key()) == *location)
     }
 
     /// Reads a segment without decoding it. Also returns whether it is encrypted.

@@ -48,7 +48,7 @@ impl Store {
         let size = snapshot.size();
         let encoding = self.protection.encoding.names();
         let key = location.encoded_snapshot(&encoding);
-        self.create_dir(&location.folder).await?;
+        self.create_dir(&location.dir).await?;
         let multipart = self
             .with_deadline("writing", &key, self.inner.put_multipart(&path(&key)))
             .await?;
@@ -209,7 +209,7 @@ impl LocalCopy {
     ) -> Result<Option<String>, DecodeError> {
         if !is_encoded(input.fill_buf()?) {
             decode(identities, input, &mut self)?;
-            return Ok(self.sum.fits().then(|| self.sum.of_all()));
+            return Ok(self.sum.fits().then(|| self.sum.into_file_hash()));
         }
 
         let mut input = Hashed::new(input);

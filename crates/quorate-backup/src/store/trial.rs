@@ -34,11 +34,11 @@ impl Store {
             Ok(())
         };
         timeout(TRIAL_TIMEOUT, trial).await.unwrap_or_else(|_| {
-            let why = format!(
+            let reason = format!(
                 "it did not respond within {} s; check its endpoint and the network",
                 TRIAL_TIMEOUT.as_secs()
             );
-            Err(StoreError::Settings { url: self.url_for(self.prefix()), why })
+            Err(StoreError::Settings { url: self.url_for(self.prefix()), reason })
         })
     }
 }
@@ -47,8 +47,8 @@ impl Store {
 fn try_directory(dir: &str, name: &str) -> Result<(), StoreError> {
     let mut existing = Path::new(dir);
     if let Some(point) = mounts::unmounted_above(existing) {
-        let why = format!("{} is not mounted; mount it", point.display());
-        return Err(StoreError::Settings { url: dir.to_owned(), why });
+        let reason = format!("{} is not mounted; mount it", point.display());
+        return Err(StoreError::Settings { url: dir.to_owned(), reason });
     }
 
     while !files::exists(existing)?

@@ -63,8 +63,8 @@ pub(crate) async fn locate<E: From<Failure> + From<StoreError>>(
     for directory in own.into_iter().rev() {
         let mut timeline = store.timeline(directory.clone(), 2).await?;
         let oldest = timeline.usable().next();
-        let after =
-            oldest.map(|(backup, manifest)| Point { revision: manifest.revision, time: backup.place.time });
+        let after = oldest
+            .map(|(backup, manifest)| Point { revision: manifest.revision, time: backup.location.time });
         store.load_log(&mut timeline, after, None).await?;
 
         if timeline.id == newest

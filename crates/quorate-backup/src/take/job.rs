@@ -38,15 +38,18 @@ pub struct Job<'j> {
 #[serde(rename_all = "camelCase")]
 pub struct Outcome {
     /// The URL or path of the backup.
-    pub place: String,
+    #[serde(rename = "place")]
+    pub location: String,
     /// The backup's manifest.
     pub manifest: Manifest,
     /// The error message, if verification failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unproven: Option<String>,
+    #[serde(rename = "unproven")]
+    pub verification_error: Option<String>,
     /// A summary of what retention deleted, or of why it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub older: Option<String>,
+    #[serde(rename = "older")]
+    pub retention_summary: Option<String>,
 }
 
 impl Outcome {
@@ -55,7 +58,7 @@ impl Outcome {
     /// # Errors
     /// Returns the error message if the backup failed verification.
     pub fn proven(mut self) -> Result<Self, String> {
-        match self.unproven.take() {
+        match self.verification_error.take() {
             Some(reason) => Err(reason),
             None => Ok(self),
         }
@@ -106,7 +109,12 @@ impl Job<'_> {
             }
             result => result?,
         };
-        let outcome = Outcome { place: store.address(&location), manifest, unproven: None, older: None };
+        let outcome = Outcome {
+            location: store.address(&location),
+            manifest,
+            verification_error: None,
+            retention_summary: None,
+        };
 
         let Some(binaries) = binaries else {
             return Ok(outcome);
@@ -115,15 +123,15 @@ impl Job<'_> {
             match verify(store, &location, &outcome.manifest, &binaries, scratch, on_progress).await {
                 Ok(verified) => verified,
                 Err(error) => {
-                    let reason = format!("backup {} was stored but NOT VERIFIED: {error}", outcome.place);
-                    return Ok(Outcome { unproven: Some(reason), ..outcome });
+                    let reason = format!("backup {} was stored but NOT VERIFIED: {error}", outcome.location);
+                    return Ok(Outcome { verification_error: Some(reason), ..outcome });
                 }
             };
 
-        let older = match retention::after_backup(store, &location, keep).await {
+        let retention_summary = match retention::after_backup(store, &location, keep).await {
             Ok(count) => keep.map(|keep| format!("{count} older than {keep} deleted")),
             Err(error) => Some(format!("not deleted: {error}")),
         };
-        Ok(Outcome { manifest, older, ..outcome })
+        Ok(Outcome { manifest, retention_summary, ..outcome })
     }
 }

@@ -143,7 +143,7 @@ pub(super) async fn take(
         cluster_id: report.cluster_id,
         authentication: None,
         verified: None,
-        bad: false,
+        is_damaged: false,
         confirmed,
         keys,
         size_in_use: Some(report.db_size_in_use),

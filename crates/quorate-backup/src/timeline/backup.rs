@@ -13,7 +13,7 @@ use crate::{
 #[derive(Debug, Clone)]
 pub struct Backup {
     /// The location of the backup.
-    pub place: BackupLocation,
+    pub location: BackupLocation,
     /// The manifest, or why it cannot be read. [`Self::checked`] also considers the snapshot.
     pub manifest: Result<Manifest, String>,
     /// Why the snapshot cannot be read, if that is known.
@@ -37,9 +37,9 @@ pub struct Backup {
 
 impl Backup {
     /// Returns a backup of which only the manifest is known.
-    pub(crate) fn new(place: BackupLocation, manifest: Result<Manifest, String>) -> Self {
+    pub(crate) fn new(location: BackupLocation, manifest: Result<Manifest, String>) -> Self {
         Self {
-            place,
+            location,
             manifest,
             damage: None,
             archived: false,
@@ -75,7 +75,7 @@ impl Backup {
 
     /// Returns the manifest, unless the backup is damaged or failed verification.
     pub fn usable(&self) -> Option<&Manifest> {
-        self.checked().ok().filter(|manifest| !manifest.bad)
+        self.checked().ok().filter(|manifest| !manifest.is_damaged)
     }
 
     pub(crate) fn is_verified(&self) -> bool {

@@ -44,9 +44,10 @@ impl Timeline {
             .marks
             .iter()
             .map(|mark| Point { revision: mark.revision, time: mark.time });
-        let backups = self
-            .usable()
-            .map(|(backup, manifest)| Point { revision: manifest.highest_revision, time: backup.place.time });
+        let backups = self.usable().map(|(backup, manifest)| Point {
+            revision: manifest.highest_revision,
+            time: backup.location.time,
+        });
         let before_commits = self.outline.iter().filter(|entry| !entry.late).filter_map(|entry| {
             let time = Timestamp::from_millisecond(entry.time).ok()?.checked_sub(LATE).ok()?;
             Some(Point { revision: entry.revision - 1, time })
@@ -77,7 +78,7 @@ mod tests {
         for revision in 2..=10 {
             let time = at(100 * revision);
             stored.log.segments.push(SegmentName {
-                life: String::new(),
+                timeline_dir: String::new(),
                 first: revision,
                 last: revision,
                 time,

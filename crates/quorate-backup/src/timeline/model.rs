@@ -154,7 +154,7 @@ impl Model {
             "etcdVersion": "3.6.16", "clusterId": cluster.id,
         });
         let manifest: Manifest = serde_json::from_value(manifest).unwrap();
-        self.snapshots.insert(location.folder.clone(), data);
+        self.snapshots.insert(location.dir.clone(), data);
         self.timeline(id).backups.push(Backup::new(location, Ok(manifest)));
         cluster.timeline = Some(id);
     }
@@ -178,7 +178,7 @@ impl Model {
         };
         let entries = cluster.revisions.range(first..).map(entry).collect();
         let timeline_dir = self.timeline(id).directory.clone();
-        let name = SegmentName { life: timeline_dir, first, last, time: time(cluster.revisions[&last].0) };
+        let name = SegmentName { timeline_dir, first, last, time: time(cluster.revisions[&last].0) };
         self.segments.insert(name.key(), entries);
         self.timeline(id).log.segments.push(name);
     }
@@ -197,7 +197,7 @@ impl Model {
         }
         let choice = select(&timelines, at, selection)?;
         let (mut data, mut revision) =
-            (self.snapshots[&choice.backup.place.folder].clone(), choice.manifest.revision);
+            (self.snapshots[&choice.backup.location.dir].clone(), choice.manifest.revision);
         for (entry, write) in choice.segments.iter().flat_map(|name| &self.segments[&name.key()]) {
             if (revision + 1..=choice.end.revision).contains(&entry.revision) {
                 assert_eq!(entry.revision, revision + 1, "the log has a hole");
@@ -263,7 +263,7 @@ impl Model {
         match self.restore(None, &selection) {
             Ok((data, Branch { revision, .. })) => {
                 assert_eq!(data, cluster.revisions[&revision].1);
-                let newest = &self.snapshots[&timeline.backups.last().unwrap().place.folder];
+                let newest = &self.snapshots[&timeline.backups.last().unwrap().location.dir];
                 assert!(
                     data.len() >= newest.len() && Some(revision) >= cluster.recorded,
                     "older data than stored"
@@ -378,10 +378,10 @@ impl Model {
             }
             // `quorate backup choose` holds even against copies that keep writing.
             9 if is_stored && cluster.production && self.below(3) == 0 => {
-                for rival in rivals(self.timelines.clone(), cluster.timeline.unwrap()) {
+                for competitor in rivals(self.timelines.clone(), cluster.timeline.unwrap()) {
                     self.timelines
                         .iter_mut()
-                        .find(|timeline| timeline.id == rival.id)
+                        .find(|timeline| timeline.id == competitor.id)
                         .unwrap()
                         .set_aside();
                 }

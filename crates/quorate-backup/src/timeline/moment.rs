@@ -181,15 +181,18 @@ impl Timeline {
     pub(crate) fn backup_before(&self, time: Timestamp) -> Option<Point> {
         let (backup, manifest) = self
             .usable()
-            .filter(|(backup, _)| !is_future(backup.place.time, self.present(time)))
-            .take_while(|(backup, _)| backup.place.time <= time)
+            .filter(|(backup, _)| !is_future(backup.location.time, self.present(time)))
+            .take_while(|(backup, _)| backup.location.time <= time)
             .last()?;
-        Some(Point { revision: manifest.revision, time: backup.place.time })
+        Some(Point { revision: manifest.revision, time: backup.location.time })
     }
 
     /// Returns for each backup the time by which it was taken, which is that of a later backup if its own is unreliable.
     pub(crate) fn taken_by(&self) -> Vec<Timestamp> {
-        let labels = self.backups.iter().map(|backup| Label::new(0, backup.place.time, Kind::Backup));
+        let labels = self
+            .backups
+            .iter()
+            .map(|backup| Label::new(0, backup.location.time, Kind::Backup));
         let labels = flag_clock_jumps(labels.collect(), self.loaded);
 
         let mut bounds = Vec::new();
@@ -237,9 +240,9 @@ impl Timeline {
     }
 
     fn backup_labels(&self, time: Timestamp) -> Vec<Label> {
-        let labels = self
-            .usable()
-            .map(|(backup, manifest)| Label::new(manifest.highest_revision, backup.place.time, Kind::Backup));
+        let labels = self.usable().map(|(backup, manifest)| {
+            Label::new(manifest.highest_revision, backup.location.time, Kind::Backup)
+        });
         flag_clock_jumps(labels.collect(), self.present(time))
     }
 }
@@ -278,10 +281,12 @@ mod tests {
         let mut first = 2;
         while first <= 40 {
             let last = (first + random.i64(0..4)).min(40);
-            stored
-                .log
-                .segments
-                .push(SegmentName { life: String::new(), first, last, time: at(label(last)) });
+            stored.log.segments.push(SegmentName {
+                timeline_dir: String::new(),
+                first,
+                last,
+                time: at(label(last)),
+            });
             first = last + 1;
         }
         stored.log.marks.push(Mark { revision: 40, time: at(500) });

@@ -57,7 +57,7 @@ impl Choice<'_> {
             return Ok(());
         };
         if !nearest {
-            return Err(Refusal::Unreachable { why: reason, nearest: self.end });
+            return Err(Refusal::Unreachable { reason, nearest: self.end });
         }
 
         self.notes
@@ -70,12 +70,12 @@ impl Timeline {
     /// Returns the newest usable backup that is not later than the target.
     fn base(&self, at: Option<RecoveryTarget>) -> Option<(&Backup, &Manifest)> {
         let earlier = self.usable().filter(|(backup, manifest)| {
-            at.is_none_or(|at| !at.is_before(manifest.highest_revision, backup.place.time))
+            at.is_none_or(|at| !at.is_before(manifest.highest_revision, backup.location.time))
         });
 
         // Clocks can be wrong, so revisions give the order. Only a timeline without a header can contain a rollback.
         earlier.max_by_key(|(backup, manifest)| {
-            let is_exact_time = at == Some(RecoveryTarget::Time(backup.place.time));
+            let is_exact_time = at == Some(RecoveryTarget::Time(backup.location.time));
             let revision = self.header.is_some().then_some(manifest.revision);
             (is_exact_time, revision)
         })
@@ -88,7 +88,7 @@ impl Timeline {
 
     /// Returns why the backup that a target may need cannot be used, if there is such a backup.
     pub(super) fn unusable_base(&self, at: RecoveryTarget) -> Option<Refusal> {
-        let earlier = self.backups.iter().filter(|backup| !at.is_before(0, backup.place.time));
+        let earlier = self.backups.iter().filter(|backup| !at.is_before(0, backup.location.time));
         let reason = earlier.rev().find_map(|backup| backup.checked().err())?;
         Some(Refusal::NoBase(at, reason.clone()))
     }
@@ -96,7 +96,7 @@ impl Timeline {
     /// Returns the state of the backup that [`Self::base`] selects.
     pub(crate) fn base_point(&self, at: Option<RecoveryTarget>) -> Option<Point> {
         self.base(at)
-            .map(|(backup, manifest)| Point { revision: manifest.revision, time: backup.place.time })
+            .map(|(backup, manifest)| Point { revision: manifest.revision, time: backup.location.time })
     }
 
     /// Returns the restorable ranges, oldest first. The revisions between two ranges cannot be restored.
@@ -104,7 +104,7 @@ impl Timeline {
         let mut ranges = Vec::<Range>::new();
         for (backup, manifest) in self.usable() {
             if ranges.last().is_none_or(|last| last.until.revision < manifest.revision) {
-                let from = Point { revision: manifest.revision, time: backup.place.time };
+                let from = Point { revision: manifest.revision, time: backup.location.time };
                 let segments = chain(self.log.segments.clone(), from.revision, None).segments;
                 ranges.push(Range { from, until: self.end(from, &segments) });
             }
@@ -151,7 +151,7 @@ impl Timeline {
     fn unchanged_until(&self, revision: i64) -> Option<Timestamp> {
         let backups = self
             .usable()
-            .map(|(backup, manifest)| (manifest.highest_revision, backup.place.time));
+            .map(|(backup, manifest)| (manifest.highest_revision, backup.location.time));
         let marks = self.log.marks.iter().map(|mark| (mark.revision, mark.time));
 
         backups
@@ -174,7 +174,7 @@ impl Timeline {
             Some(RecoveryTarget::Revision(revision)) => self.replay(self.base(at)?, Some(revision)),
             // The exact time of a backup selects that backup alone.
             Some(RecoveryTarget::Time(time)) => {
-                match self.usable().find(|(backup, _)| backup.place.time == time) {
+                match self.usable().find(|(backup, _)| backup.location.time == time) {
                     Some((backup, manifest)) => self.replay((backup, manifest), Some(manifest.revision)),
                     None => self.reach_time(time)?,
                 }
@@ -182,7 +182,7 @@ impl Timeline {
         };
 
         for other in self.after(choice.backup) {
-            let is_after_target = at.is_some_and(|at| at.is_before(0, other.place.time));
+            let is_after_target = at.is_some_and(|at| at.is_before(0, other.location.time));
             if is_after_target || other.usable().is_some() {
                 continue;
             }
@@ -194,7 +194,7 @@ impl Timeline {
             };
             choice
                 .notes
-                .push(format!("skipped the backup of {:.3} because it {cause}", other.place.time));
+                .push(format!("skipped the backup of {:.3} because it {cause}", other.location.time));
         }
 
         Some(choice)
@@ -210,7 +210,7 @@ impl Timeline {
         };
 
         // Users and roles change without a revision, so a backup from before the time is preferred.
-        let mut candidates = Vec::from_iter(bases().find(|(backup, _)| backup.place.time <= time));
+        let mut candidates = Vec::from_iter(bases().find(|(backup, _)| backup.location.time <= time));
         if self.header.is_some() {
             candidates.extend(bases().next());
         }
@@ -269,7 +269,7 @@ impl Timeline {
         (backup, manifest): (&'t Backup, &'t Manifest),
         until: Option<i64>,
     ) -> Choice<'t> {
-        let base = Point { revision: manifest.revision, time: backup.place.time };
+        let base = Point { revision: manifest.revision, time: backup.location.time };
         let Chain { segments, gap } =
             chain(self.log.segments.clone(), base.revision, until.map(RecoveryTarget::Revision));
         let mut end = self.end(base, &segments);
@@ -293,7 +293,7 @@ impl Timeline {
     fn describe_lost_end(&self, backup: &Backup, end: Point) -> Option<String> {
         let damage = self
             .after(backup)
-            .filter(|other| other.place.time > end.time || other.revision() > Some(end.revision))
+            .filter(|other| other.location.time > end.time || other.revision() > Some(end.revision))
             .find_map(|other| other.checked().err());
         if let Some(damage) = damage {
             return Some(damage.clone());
@@ -308,6 +308,9 @@ impl Timeline {
     }
 
     fn after<'t>(&'t self, backup: &'t Backup) -> impl Iterator<Item = &'t Backup> {
-        self.backups.iter().skip_while(|other| other.place != backup.place).skip(1)
+        self.backups
+            .iter()
+            .skip_while(|other| other.location != backup.location)
+            .skip(1)
     }
 }

@@ -53,10 +53,10 @@ pub enum Refusal {
     #[error("timeline {} is stored more than once, in {}; specify one of these as the backup store", .0, .1.join(" and in "))]
     Copies(TimelineId, Vec<String>),
     /// The store cannot reproduce the requested state.
-    #[error("{why}; to restore {nearest} instead, pass --nearest or set spec.bootstrap.from.nearest")]
+    #[error("{reason}; to restore {nearest} instead, pass --nearest or set spec.bootstrap.from.nearest")]
     Unreachable {
         /// What the store lacks.
-        why: String,
+        reason: String,
         /// The nearest earlier point that can be restored.
         nearest: Point,
     },
@@ -277,7 +277,7 @@ fn at_time<'t>(
         return Err(Refusal::Ambiguous(describe(timelines)));
     }
 
-    let precedes_backups = timeline.backups.iter().all(|backup| backup.place.time > time);
+    let precedes_backups = timeline.backups.iter().all(|backup| backup.location.time > time);
     if precedes_backups && let Some(location) = branch_point(timelines, timeline) {
         return Ok(Some(location));
     }
@@ -340,7 +340,7 @@ fn describe(timelines: &[Timeline]) -> String {
 /// # Errors
 /// Returns an error if a cluster with this version cannot be restored from a backup of the version `backup`.
 pub fn check_version(backup: &str, cluster: EtcdVersion) -> Result<(), Refusal> {
-    match Minor::of(backup) {
+    match Minor::from_version(backup) {
         Some(minor) if minor <= cluster.minor() => Ok(()),
         _ => Err(Refusal::Version { backup: backup.to_owned(), cluster }),
     }

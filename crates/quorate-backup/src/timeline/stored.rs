@@ -100,13 +100,13 @@ impl Timeline {
     pub(crate) fn started(&self) -> Timestamp {
         match &self.header {
             Some(header) => header.started,
-            None => self.backups.first().map_or(Timestamp::MAX, |backup| backup.place.time),
+            None => self.backups.first().map_or(Timestamp::MAX, |backup| backup.location.time),
         }
     }
 
     /// Returns the last time at which the timeline's cluster is known to have run.
     pub(super) fn last_active(&self) -> Timestamp {
-        let backups = self.backups.iter().map(|backup| backup.place.time);
+        let backups = self.backups.iter().map(|backup| backup.location.time);
         let started = self.header.as_ref().map(|header| header.started);
         backups
             .chain(self.log.last_time())
@@ -118,7 +118,7 @@ impl Timeline {
     /// Puts the backups in the order of the history. Their times decide only between equal revisions, and in a timeline
     /// without a header, which can contain a rollback.
     pub(crate) fn sort_backups(&mut self) {
-        self.backups.sort_by_key(|backup| backup.place.time);
+        self.backups.sort_by_key(|backup| backup.location.time);
         if self.header.is_none() {
             return;
         }
@@ -128,7 +128,7 @@ impl Timeline {
         for backup in std::mem::take(&mut self.backups) {
             // A backup with an unreadable manifest stays behind the backup before it.
             revision = backup.revision().or(revision);
-            let is_past = !is_future(backup.place.time, self.loaded);
+            let is_past = !is_future(backup.location.time, self.loaded);
             keyed.push(((revision, is_past), backup));
         }
 
@@ -148,9 +148,9 @@ impl Timeline {
         }
 
         for backup in &mut self.backups {
-            if backup.checked().is_ok() && keys.contains(&backup.place.snapshot()) {
+            if backup.checked().is_ok() && keys.contains(&backup.location.snapshot()) {
                 backup.damage =
-                    Some(format!("the backup of {:.3} is damaged or archived", backup.place.time));
+                    Some(format!("the backup of {:.3} is damaged or archived", backup.location.time));
             }
         }
 

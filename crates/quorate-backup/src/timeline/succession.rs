@@ -161,10 +161,10 @@ pub(crate) fn rivals(mut timelines: Vec<Timeline>, chosen: TimelineId) -> Vec<Ti
     let mut rivals = Vec::new();
     // The declarations of a rival end with it, so the timelines that it has superseded count again.
     while let Some(index) = timelines.iter().position(|other| is_rival(&timelines, other, chosen))
-        && let Some(rival) = timelines.get_mut(index)
+        && let Some(competitor) = timelines.get_mut(index)
     {
-        rivals.push(rival.clone());
-        rival.set_aside();
+        rivals.push(competitor.clone());
+        competitor.set_aside();
     }
 
     rivals

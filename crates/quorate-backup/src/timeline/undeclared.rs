@@ -36,7 +36,7 @@ pub(super) fn supersedes(timelines: &[Timeline], head: &Timeline, other: &Timeli
 
 /// Returns how long a running cluster on this timeline could go without writing to the store.
 fn longest_silence(timeline: &Timeline) -> SignedDuration {
-    let times: Vec<Timestamp> = timeline.backups.iter().map(|backup| backup.place.time).collect();
+    let times: Vec<Timestamp> = timeline.backups.iter().map(|backup| backup.location.time).collect();
 
     // The recorder of format 1 wrote nothing while the cluster was idle.
     let has_marks = timeline.header.is_some() || !timeline.log.marks.is_empty();

@@ -158,9 +158,9 @@ impl Audit<'_> {
         let mut latest_data = None;
         let mut next = None::<NextBackup>;
         for backup in timeline.backups.iter().rev() {
-            let location = &backup.place;
+            let location = &backup.location;
             let manifest = match backup.checked() {
-                Ok(manifest) if !manifest.bad => manifest,
+                Ok(manifest) if !manifest.is_damaged => manifest,
                 Ok(manifest) => {
                     report.findings.push(Finding::for_backup(
                         location,

@@ -97,7 +97,9 @@ pub(super) async fn verify(
     match &result {
         Ok(verified) => store.publish(location, verified).await?,
         Err(VerifyError::Differs { .. } | VerifyError::Store(StoreError::Damaged { .. })) => {
-            store.publish(location, &Manifest { bad: true, ..manifest.clone() }).await?;
+            store
+                .publish(location, &Manifest { is_damaged: true, ..manifest.clone() })
+                .await?;
         }
         // A full disk or an unreachable store does not mean that the backup is bad.
         Err(_) => {}

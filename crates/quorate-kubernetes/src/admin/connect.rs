@@ -37,7 +37,7 @@ impl Server {
         }
 
         let namespace = connection.namespace.unwrap_or(&config.default_namespace).to_owned();
-        let client = client::client(config, Arc::new(Metrics::of_operator()))?;
+        let client = client::client(config, Arc::new(Metrics::for_operator()))?;
         Ok(Self { client, url, namespace })
     }
 }

@@ -24,7 +24,7 @@ pub fn for_member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&Pod>
     let admission = object.spec.admission.as_ref()?;
     let domain = domain(object, status)?;
 
-    let has_started = member::started(&MemberView::of(object.clone()), status.cluster_id.is_some(), None);
+    let has_started = member::started(&MemberView::new(object.clone()), status.cluster_id.is_some(), None);
     let assignment = render::assignment(object, has_started, domain);
 
     let pod_ip = pod.and_then(|pod| pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok());

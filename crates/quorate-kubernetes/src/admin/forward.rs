@@ -86,7 +86,7 @@ impl Server {
         let identity = key_pair.as_ref().map(|(certificate, key)| (certificate.as_str(), key));
         let client = tls.get("ca.crt").map(|ca_bundle| tls_config(ca_bundle, identity)).transpose()?;
 
-        let password = Password::of_login(login.get("username"), login.get("password"));
+        let password = Password::from_login(login.get("username"), login.get("password"));
         Ok(Credentials { client: client.map(Arc::new), ..Credentials::default() }.with_password(password))
     }
 
@@ -125,8 +125,8 @@ impl Server {
             }
 
             let address = forwarder.listen(&member.name, port, listeners).await?;
-            let url = format!("{}://{address}", Scheme::of(&member.client_url).name());
-            clients.push(MemberClient::new(Endpoint::at(&url), http.clone(), None).patient());
+            let url = format!("{}://{address}", Scheme::from_url(&member.client_url).name());
+            clients.push(MemberClient::new(Endpoint::at(&url), http.clone(), None).with_long_deadlines());
         }
 
         match last_error {

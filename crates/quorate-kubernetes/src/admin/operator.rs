@@ -114,7 +114,7 @@ impl OperatorHealth {
             return Some(outage);
         }
 
-        let age = self.outdated.get(&Identity::of(cluster).key().to_string())?;
+        let age = self.outdated.get(&Identity::from_metadata(cluster).key().to_string())?;
         let message = "the operator cannot write the status; a webhook or the API server may reject or delay its writes, \
                        so check the operator's log";
         Some(with_age(message, Duration::from_secs(*age)))

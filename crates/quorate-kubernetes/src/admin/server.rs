@@ -352,7 +352,7 @@ impl Server {
     pub async fn secret(&self, name: &str) -> Result<SecretData, AdminError> {
         let description = format!("cannot read Secret {name} in namespace {}", self.namespace);
         let found = self.api::<Secret>().get_opt(name).await.map_err(self.failed(&description))?;
-        Ok(found.map(|secret| SecretView::of(secret).held).unwrap_or_default())
+        Ok(found.map(|secret| SecretView::new(secret).held).unwrap_or_default())
     }
 
     async fn annotate<K: Resource<DynamicType = ()>>(

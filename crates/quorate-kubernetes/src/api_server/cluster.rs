@@ -79,12 +79,12 @@ impl ClusterObjects {
         let malformed = |kind, name: &str, reason: &String| KubernetesError::Malformed {
             kind,
             name: name.to_owned(),
-            why: reason.clone(),
+            reason: reason.clone(),
         };
         let object = view.object.as_ref().map_err(|error| malformed(KIND, &self.name, error))?;
 
         // Skipping an EtcdMember that cannot be parsed would make that member appear lost.
-        for member in self.writer.stores.members.of_cluster(&self.namespace, &self.name) {
+        for member in self.writer.stores.members.for_cluster(&self.namespace, &self.name) {
             if let Err(error) = &member.view {
                 return Err(malformed("EtcdMember", &member.identity.name, error));
             }
@@ -107,7 +107,7 @@ impl ClusterObjects {
 
     fn versions<V: View>(&self, store: &Store<V>) -> Vec<u64> {
         store
-            .of_cluster(&self.namespace, &self.name)
+            .for_cluster(&self.namespace, &self.name)
             .iter()
             .map(|view| view.identity().version)
             .collect()
@@ -165,6 +165,6 @@ impl ClusterObjects {
 
     /// Returns the PVCs labeled with this cluster's name, including those left by a previous cluster.
     pub(crate) fn pvcs(&self) -> Vec<Arc<PvcView>> {
-        self.writer.stores.claims.of_cluster(&self.namespace, &self.name)
+        self.writer.stores.claims.for_cluster(&self.namespace, &self.name)
     }
 }

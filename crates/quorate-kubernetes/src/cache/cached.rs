@@ -77,7 +77,7 @@ pub(crate) struct Readiness {
     /// When the condition last changed, in whole seconds.
     pub since: Option<Timestamp>,
     /// The kubelet's message if the Pod is not ready.
-    pub why: String,
+    pub reason: String,
 }
 
 /// The state of a container.
@@ -131,11 +131,11 @@ impl PodView {
         let ready = condition("Ready").map(|condition| Readiness {
             is: condition.status == "True",
             since: condition.last_transition_time,
-            why: condition.message.clone(),
+            reason: condition.message.clone(),
         });
 
         Self {
-            identity: Identity::of(&pod.metadata),
+            identity: Identity::from_metadata(&pod.metadata),
             owner: controller_uid(&pod.metadata),
             released: pod.metadata.deletion_grace_period_seconds == Some(0),
             created: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),
@@ -270,7 +270,7 @@ impl PvcView {
         let annotation = |name: &str| pvc.annotations().get(name).cloned();
 
         Self {
-            identity: Identity::of(&pvc.metadata),
+            identity: Identity::from_metadata(&pvc.metadata),
             cluster_uid: pvc.labels().get(labels::CLUSTER_UID).cloned(),
             created: pvc.metadata.creation_timestamp.as_ref().map(|time| time.0),
             goes_with_cluster: pvc.owner_references().iter().any(|owner| owner.kind == KIND),
@@ -306,9 +306,9 @@ pub(crate) struct ObjectView {
 
 impl ObjectView {
     /// Builds the view from an object's metadata.
-    pub(crate) fn of<K>(PartialObjectMeta { metadata, .. }: PartialObjectMeta<K>) -> Self {
+    pub(crate) fn new<K>(PartialObjectMeta { metadata, .. }: PartialObjectMeta<K>) -> Self {
         Self {
-            identity: Identity::of(&metadata),
+            identity: Identity::from_metadata(&metadata),
             owner: controller_uid(&metadata),
             fingerprint: metadata
                 .annotations
@@ -332,10 +332,10 @@ pub(crate) struct MemberView {
 impl MemberView {
     /// Builds the view of an EtcdMember. The cluster name comes from the spec because the label can be
     /// removed.
-    pub(crate) fn of(mut object: EtcdMember) -> Self {
+    pub(crate) fn new(mut object: EtcdMember) -> Self {
         object.metadata.managed_fields = None;
         let cluster = Some(object.spec.cluster.clone());
-        Self { identity: Identity { cluster, ..Identity::of(&object.metadata) }, object }
+        Self { identity: Identity { cluster, ..Identity::from_metadata(&object.metadata) }, object }
     }
 
     /// Returns whether the status records that etcd was started on the member's volume.
@@ -368,13 +368,15 @@ pub(crate) struct MemberEntry {
 
 impl MemberEntry {
     /// Builds the entry from the result of parsing an EtcdMember.
-    pub(crate) fn of(object: Result<EtcdMember, InvalidObject>) -> Self {
+    pub(crate) fn new(object: Result<EtcdMember, InvalidObject>) -> Self {
         match object {
             Ok(object) => {
-                let view = MemberView::of(object);
+                let view = MemberView::new(object);
                 Self { identity: view.identity.clone(), view: Ok(Arc::new(view)) }
             }
-            Err(invalid) => Self { identity: Identity::of(&invalid.metadata), view: Err(invalid.error) },
+            Err(invalid) => {
+                Self { identity: Identity::from_metadata(&invalid.metadata), view: Err(invalid.error) }
+            }
         }
     }
 
@@ -395,10 +397,10 @@ pub(crate) struct ClusterView {
 
 impl ClusterView {
     /// Builds the view from the result of parsing an EtcdCluster.
-    pub(crate) fn of(object: Result<EtcdCluster, InvalidObject>) -> Self {
+    pub(crate) fn new(object: Result<EtcdCluster, InvalidObject>) -> Self {
         let mut identity = match &object {
-            Ok(object) => Identity::of(&object.metadata),
-            Err(invalid) => Identity::of(&invalid.metadata),
+            Ok(object) => Identity::from_metadata(&object.metadata),
+            Err(invalid) => Identity::from_metadata(&invalid.metadata),
         };
         identity.cluster = Some(identity.name.clone());
 
@@ -428,11 +430,11 @@ impl BackupView {
             Ok(mut object) => {
                 object.metadata.managed_fields = None;
                 let cluster = Some(object.spec.cluster.clone());
-                let identity = Identity { cluster, ..Identity::of(&object.metadata) };
+                let identity = Identity { cluster, ..Identity::from_metadata(&object.metadata) };
                 Self { identity, object: Some(Arc::new(object)) }
             }
             Err(InvalidObject { metadata, error }) => {
-                let identity = Identity::of(&metadata);
+                let identity = Identity::from_metadata(&metadata);
                 warn!(backup = %identity.key(), error, "ignoring an EtcdBackup that cannot be parsed");
                 Self { identity, object: None }
             }
@@ -472,7 +474,7 @@ mod tests {
                 "admission": admission, "discarded": discarded,
             });
             let member = json!({ "metadata": {}, "spec": spec, "status": { "started": started } });
-            assert_eq!(MemberView::of(serde_json::from_value(member).unwrap()).votes(), expected, "{case}");
+            assert_eq!(MemberView::new(serde_json::from_value(member).unwrap()).votes(), expected, "{case}");
         }
     }
 }

@@ -52,7 +52,7 @@ pub(crate) struct Identity {
 
 impl Identity {
     /// Reads the identity from an object's metadata.
-    pub(crate) fn of(meta: &kube::core::ObjectMeta) -> Self {
+    pub(crate) fn from_metadata(meta: &kube::core::ObjectMeta) -> Self {
         let cluster = meta.labels.as_ref().and_then(|labels| labels.get(crate::labels::CLUSTER));
         Self {
             namespace: meta.namespace.clone().unwrap_or_default(),
@@ -172,7 +172,7 @@ impl<V: View> Store<V> {
     }
 
     /// Returns the objects of a cluster, sorted by name.
-    pub(crate) fn of_cluster(&self, namespace: &str, cluster: &str) -> Vec<Arc<V>> {
+    pub(crate) fn for_cluster(&self, namespace: &str, cluster: &str) -> Vec<Arc<V>> {
         self.inner
             .lock()
             .by_cluster
@@ -338,7 +338,7 @@ mod tests {
         let store = Store::<TestObject>::default();
         let names = |cluster: &str| -> Vec<_> {
             store
-                .of_cluster("ns", cluster)
+                .for_cluster("ns", cluster)
                 .iter()
                 .map(|object| object.0.name.clone())
                 .collect()
@@ -367,16 +367,16 @@ mod tests {
                 "metadata": { "name": "app", "namespace": namespace, "uid": namespace },
                 "spec": { "cluster": "demo", "clusterNamespace": "ns", "access": [] },
             });
-            crate::cache::users::UserView::of(serde_json::from_value(user).unwrap())
+            crate::cache::users::UserView::new(serde_json::from_value(user).unwrap())
         };
         let store = Store::default();
         store.replace(None, vec![user("ns"), user("guest")]);
         assert_eq!(
-            (store.clusters(), store.of_cluster("ns", "demo").len()),
+            (store.clusters(), store.for_cluster("ns", "demo").len()),
             (vec![Key::new("ns", "demo")], 2)
         );
         store.deleted(&user("ns").identity);
-        let names: Vec<_> = store.of_cluster("ns", "demo").iter().map(|user| user.name()).collect();
+        let names: Vec<_> = store.for_cluster("ns", "demo").iter().map(|user| user.name()).collect();
         assert_eq!(names, ["guest/app"]);
     }
 
@@ -421,7 +421,7 @@ mod tests {
         let gone = store.replace(Some("ns"), vec![test_object("kept", "2", 4)]);
         assert_eq!(gone.iter().map(|object| object.name.as_str()).collect::<Vec<_>>(), ["old"]);
         assert_eq!(store.keys().iter().map(|key| key.name.as_str()).collect::<Vec<_>>(), ["kept", "written"]);
-        assert_eq!(store.of_cluster("ns", "demo").len(), 2);
-        assert!(store.of_cluster("other", "demo").is_empty());
+        assert_eq!(store.for_cluster("ns", "demo").len(), 2);
+        assert!(store.for_cluster("other", "demo").is_empty());
     }
 }

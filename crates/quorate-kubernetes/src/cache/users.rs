@@ -33,8 +33,8 @@ pub(crate) struct UserView {
 
 impl UserView {
     /// Builds the view of an EtcdUser.
-    pub(crate) fn of(user: EtcdUser) -> Self {
-        let identity = Identity::of(&user.metadata);
+    pub(crate) fn new(user: EtcdUser) -> Self {
+        let identity = Identity::from_metadata(&user.metadata);
         let namespace = user.spec.cluster_namespace.as_ref().filter(|name| !name.is_empty());
 
         Self {
@@ -99,7 +99,7 @@ impl CredentialSpecs {
             password: user.spec.password.clone(),
             secret: user.spec.secret.clone().unwrap_or_default(),
         };
-        let view = UserView::of(user);
+        let view = UserView::new(user);
 
         let mut specs = self.0.lock();
         let needs_update = match specs.get(&view.identity.uid) {
@@ -153,7 +153,7 @@ impl UserStore {
 
     /// Returns the desired users of a cluster, or `None` until every namespace that it accepts users from has
     /// been listed.
-    pub(crate) fn of_cluster(&self, cluster: &EtcdCluster) -> Option<Users> {
+    pub(crate) fn for_cluster(&self, cluster: &EtcdCluster) -> Option<Users> {
         let is_incomplete = self
             .unlisted
             .lock()

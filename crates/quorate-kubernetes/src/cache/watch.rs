@@ -53,7 +53,7 @@ impl Stores {
     /// Returns the EtcdMembers of a cluster, except those that cannot be parsed.
     pub(crate) fn members_of(&self, namespace: &str, cluster: &str) -> Vec<Arc<MemberView>> {
         self.members
-            .of_cluster(namespace, cluster)
+            .for_cluster(namespace, cluster)
             .iter()
             .filter_map(|object| object.readable())
             .collect()
@@ -111,8 +111,8 @@ pub(crate) fn start(
         );
 
         let per_cluster = || scope(Watched::OfCluster, &listed);
-        let services = ObjectView::of::<Service>;
-        let budgets = ObjectView::of::<PodDisruptionBudget>;
+        let services = ObjectView::new::<Service>;
+        let budgets = ObjectView::new::<PodDisruptionBudget>;
         tasks.spawn(per_cluster().follow("Service", selector, services, |stores| &stores.services));
         tasks.spawn(per_cluster().follow("PodDisruptionBudget", selector, budgets, |stores| &stores.budgets));
 
@@ -128,11 +128,11 @@ pub(crate) fn start(
 }
 
 fn member_entry(object: DeserializeGuard<EtcdMember>) -> MemberEntry {
-    MemberEntry::of(object.0)
+    MemberEntry::new(object.0)
 }
 
 fn cluster_view(object: DeserializeGuard<EtcdCluster>) -> ClusterView {
-    ClusterView::of(object.0)
+    ClusterView::new(object.0)
 }
 
 /// The inputs and outputs of one watch.

@@ -52,7 +52,7 @@ impl ClusterCertificates<'_> {
         });
         sealed.ok_or_else(|| KubernetesError::Refused {
             name: self.cluster.name_any(),
-            why: format!(
+            reason: format!(
                 "the certificates for a snapshot on {member} are missing; see the CertificatesReady condition"
             ),
         })
@@ -63,7 +63,7 @@ impl ClusterCertificates<'_> {
         let Some(secret) = self.secret(&labels::login_secret(&self.cluster.name_any())).await? else {
             return Ok(None);
         };
-        Ok(Password::of_login(secret.held.get("username"), secret.held.get("password")))
+        Ok(Password::from_login(secret.held.get("username"), secret.held.get("password")))
     }
 
     /// Returns the admin password, and creates its Secret if necessary. A deleted Secret is restored with the

@@ -20,7 +20,7 @@ impl ClusterCertificates<'_> {
             Some(secret) if !is_owned(&secret, &self.uid()) => {
                 Authorities::unusable(self.foreign_secret_message(&name, &secret))
             }
-            Some(secret) => Authorities::of(&secret.held).kept_in(&format!("Secret {name}")),
+            Some(secret) => Authorities::from_entries(&secret.held).kept_in(&format!("Secret {name}")),
         })
     }
 
@@ -29,7 +29,7 @@ impl ClusterCertificates<'_> {
         let (name, existing) = self.authority_secret(side).await?;
         let authorities = existing
             .as_ref()
-            .map(|secret| Authorities::of(&secret.held))
+            .map(|secret| Authorities::from_entries(&secret.held))
             .unwrap_or_default();
 
         let cluster = self.cluster.name_any();

@@ -33,7 +33,7 @@ impl ClusterCertificates<'_> {
         }
 
         let now = Timestamp::now();
-        let certificate = ExternalCertificate::of(&files.members, now);
+        let certificate = ExternalCertificate::from_entries(&files.members, now);
         self.check_member_certificate(side, &certificate, now)
             .map_err(|reason| format!("Secret {members}: {reason}"))?;
 
@@ -45,8 +45,11 @@ impl ClusterCertificates<'_> {
             if is_issued {
                 add_cas(&mut files.members, pair.remove("ca.crt"));
             }
-            pair.insert("ca.crt".into(), ExternalCertificate::of(&files.members, now).authorities.bundle());
-            check_client(&ExternalCertificate::of(&pair, now), now)
+            pair.insert(
+                "ca.crt".into(),
+                ExternalCertificate::from_entries(&files.members, now).authorities.bundle(),
+            );
+            check_client(&ExternalCertificate::from_entries(&pair, now), now)
                 .map_err(|reason| format!("Secret {clients}: {reason}"))?;
             files.clients = Some(pair);
         }

@@ -158,7 +158,7 @@ impl ClusterCertificates<'_> {
         kept: &[Side],
     ) -> Result<Entries, KubernetesError> {
         let holder = member.name_any();
-        let lifetime = Policy::kubernetes().leaf_life;
+        let lifetime = Policy::kubernetes().certificate_lifetime;
         let names = |side| self.request(&holder, side, &inputs.external_names).names;
 
         leaves::member_entries(member, &inputs.data, &inputs.sources, names, kept, Timestamp::now(), lifetime)

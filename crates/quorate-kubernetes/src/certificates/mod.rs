@@ -159,8 +159,12 @@ impl ClusterCertificates<'_> {
         }
 
         let data = existing.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
-        let entries =
-            leaves::client_entries(&data, &source, Timestamp::now(), Policy::kubernetes().leaf_life)?;
+        let entries = leaves::client_entries(
+            &data,
+            &source,
+            Timestamp::now(),
+            Policy::kubernetes().certificate_lifetime,
+        )?;
         if entries.contains_key(CLIENT_ENTRIES.certificate) && existing.is_some() {
             let result = Box::pin(self.try_client_certificate(&data, &entries)).await;
             result.map_err(|cause| unworkable(format!("the new certificate in Secret {name}"), cause))?;
@@ -242,7 +246,7 @@ impl ClusterCertificates<'_> {
 
         let source = self.source(side).await;
         let mut certificates = source.authorities.observed();
-        certificates.shortcoming.clone_from(&source.warning);
+        certificates.defect.clone_from(&source.warning);
         observed.ca_changes.get_mut(side).clone_from(&source.change);
 
         let is_switch_pending = source.change.as_ref().is_some_and(|change| !change.is_switched);
@@ -265,7 +269,7 @@ impl ClusterCertificates<'_> {
             if leaf.is_none() || source.needs_external_copy(&data, side) {
                 observed.outdated.push(member.identity.key());
             }
-            certificates.leaves.extend(leaf);
+            certificates.leaf_certificates.extend(leaf);
 
             if side == Side::Peer && stored_identity.is_none() {
                 stored_identity = EntryNames::for_member(side).read(&data);
@@ -316,7 +320,7 @@ impl ClusterCertificates<'_> {
         }
 
         certificates
-            .leaves
+            .leaf_certificates
             .extend(leaves::observe_client_leaf(&secret.held, &source.authorities));
         CLIENT_ENTRIES.read(&secret.held)
     }
@@ -327,7 +331,11 @@ impl ClusterCertificates<'_> {
         credentials: &OperatorCredentials,
         identities: &Sides<OperatorIdentity>,
     ) -> Result<Credentials, KubernetesError> {
-        Ok(credentials.credentials(identities, &self.server_names(), Policy::kubernetes().leaf_life)?)
+        Ok(credentials.credentials(
+            identities,
+            &self.server_names(),
+            Policy::kubernetes().certificate_lifetime,
+        )?)
     }
 
     /// Returns the names that the certificates of all members share.

@@ -53,14 +53,14 @@ impl fmt::Debug for SecretView {
 
 impl SecretView {
     /// Extracts the parts of a Secret that the operator reads.
-    pub(crate) fn of(secret: Secret) -> Self {
+    pub(crate) fn new(secret: Secret) -> Self {
         let labels = secret.metadata.labels.as_ref();
         let data = secret.data.unwrap_or_default().into_iter();
         let owner = secret.metadata.owner_references.iter().flatten().next();
 
         Self {
             owner: owner.map(|owner| owner.uid.clone()),
-            identity: Identity::of(&secret.metadata),
+            identity: Identity::from_metadata(&secret.metadata),
             cluster_uid: labels.and_then(|labels| labels.get(labels::CLUSTER_UID)).cloned(),
             held: data
                 .filter_map(|(name, bytes)| Some((name, String::from_utf8(bytes.0).ok()?)))
@@ -109,7 +109,7 @@ impl Secrets {
         }
 
         let sent_at = Instant::now();
-        let secret = self.writer.secret(namespace, name).await?.map(SecretView::of);
+        let secret = self.writer.secret(namespace, name).await?.map(SecretView::new);
         Ok(self.cache_result(key, sent_at, secret, age))
     }
 
@@ -128,7 +128,7 @@ impl Secrets {
     /// Fails if the API server rejects the request or its response is lost.
     pub(crate) async fn create(&self, secret: &Secret) -> Result<(), CallError> {
         let metadata = &secret.metadata;
-        let key = Identity::of(metadata).key();
+        let key = Identity::from_metadata(metadata).key();
         let result = self.writer.create_secret(secret).await;
         self.cache_write(key, result)
     }
@@ -203,7 +203,7 @@ impl Secrets {
     fn cache_write(&self, key: Key, result: Result<Secret, CallError>) -> Result<(), CallError> {
         match result {
             Ok(secret) => {
-                self.cache_result(key, Instant::now(), Some(SecretView::of(secret)), MAX_AGE);
+                self.cache_result(key, Instant::now(), Some(SecretView::new(secret)), MAX_AGE);
                 Ok(())
             }
             Err(error) => {
@@ -260,7 +260,7 @@ mod tests {
     fn version(version: u64) -> SecretView {
         SecretView {
             identity: Identity { version, ..Identity::default() },
-            ..SecretView::of(Secret::default())
+            ..SecretView::new(Secret::default())
         }
     }
 
@@ -282,7 +282,7 @@ mod tests {
     fn debug_output_omits_the_values() {
         let data = [("peer.key".to_owned(), ByteString(b"-----BEGIN PRIVATE KEY-----".to_vec()))];
         let secret = Secret { data: Some(data.into()), ..Secret::default() };
-        let printed = format!("{:?}", SecretView::of(secret));
+        let printed = format!("{:?}", SecretView::new(secret));
         assert!(printed.contains("peer.key") && !printed.contains("BEGIN"), "{printed}");
     }
 }

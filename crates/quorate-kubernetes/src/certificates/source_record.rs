@@ -372,7 +372,7 @@ impl ClusterCertificates<'_> {
         // The parser's error could quote a private key.
         serde_json::from_str(text).map(Some).map_err(|_| KubernetesError::Refused {
             name: self.cluster.name_any(),
-            why: format!(
+            reason: format!(
                 "the entry {side} of Secret {} is damaged; restore it from a copy, or remove it",
                 labels::source_secret(&self.cluster.name_any())
             ),

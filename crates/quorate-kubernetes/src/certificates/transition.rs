@@ -30,8 +30,11 @@ pub(super) struct ExternalFiles {
 
 impl ExternalFiles {
     pub(crate) fn source(&self, now: Timestamp) -> CertificateSource {
-        let ExternalCertificate { authorities, leaf } = ExternalCertificate::of(&self.members, now);
-        let clients = self.clients.as_ref().and_then(|files| ExternalCertificate::of(files, now).leaf);
+        let ExternalCertificate { authorities, leaf } = ExternalCertificate::from_entries(&self.members, now);
+        let clients = self
+            .clients
+            .as_ref()
+            .and_then(|files| ExternalCertificate::from_entries(files, now).leaf);
 
         CertificateSource {
             authorities,

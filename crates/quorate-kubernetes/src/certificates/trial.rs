@@ -95,7 +95,9 @@ pub(super) fn sample(
 ) -> Result<String, Rejection> {
     match (external, authorities.issuer()) {
         (Some((_, issued)), _) => Ok(issued.certificate.clone()),
-        (None, Some(issuer)) => Ok(issuer.issue(request, now, Policy::kubernetes().leaf_life)?.certificate),
+        (None, Some(issuer)) => Ok(issuer
+            .issue(request, now, Policy::kubernetes().certificate_lifetime)?
+            .certificate),
         (None, None) => Err(Rejection::Untrusted),
     }
 }

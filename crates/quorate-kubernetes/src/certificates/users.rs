@@ -88,7 +88,7 @@ impl UserSource {
     /// Returns whether Velero restored a Secret that the operator wrote for `user`. A user's Secret has no
     /// labels of its own, so the proof is that it holds this cluster's credentials for that user.
     fn is_restored(&self, secret: &Secret, user: &UserCredentials<'_>) -> bool {
-        let data = SecretView::of(secret.clone()).held;
+        let data = SecretView::new(secret.clone()).held;
         let entry = |file: &str| data.get(user.name_of(file)).map_or("", String::as_str);
 
         let authorities = self.authorities.certificates();
@@ -114,7 +114,7 @@ impl UserSource {
         spec: &'c UserSecret,
         inputs: &UserInputs,
     ) -> UserCredentials<'c> {
-        let generated = || Some(self.password.as_ref()?.of_user(name, inputs.generation));
+        let generated = || Some(self.password.as_ref()?.derive_for_user(name, inputs.generation));
         UserCredentials {
             name,
             endpoints: &self.endpoints,
@@ -140,7 +140,7 @@ impl ClusterCertificates<'_> {
         let allows_http = with_passwords
             && members
                 .iter()
-                .any(|member| Scheme::of(&member.client_url) == Scheme::Http && member.ready);
+                .any(|member| Scheme::from_url(&member.client_url) == Scheme::Http && member.ready);
         let (scheme, port) = if allows_http || source.trust.by_all.is_none() {
             ("http", CLIENT_PORT)
         } else {
@@ -195,7 +195,7 @@ impl ClusterCertificates<'_> {
         let is_tls = existing
             .as_ref()
             .is_some_and(|secret| secret.type_.as_deref() == Some("kubernetes.io/tls"));
-        let existing = existing.map(SecretView::of);
+        let existing = existing.map(SecretView::new);
         if existing
             .as_ref()
             .is_some_and(|secret| secret.owner.as_ref() != Some(&owner.uid))
@@ -209,7 +209,7 @@ impl ClusterCertificates<'_> {
         let data = existing.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
         let desired = source
             .authorities
-            .files_of(&user, &data, Timestamp::now(), Policy::kubernetes().leaf_life)
+            .files_of(&user, &data, Timestamp::now(), Policy::kubernetes().certificate_lifetime)
             .map_err(|error| error.to_string())?;
         let certificate = desired.get(user.name_of("tls.crt")).and_then(|pem| Certificate::read(pem).ok());
 
@@ -263,7 +263,7 @@ mod tests {
             .filter_map(|(name, text)| Some((name, text.filter(|_| tls)?)))
             .collect();
         let password = (!tls).then(Password::generate);
-        UserSource { authorities: Authorities::of(&data), password, endpoints: String::new() }
+        UserSource { authorities: Authorities::from_entries(&data), password, endpoints: String::new() }
     }
 
     #[test]

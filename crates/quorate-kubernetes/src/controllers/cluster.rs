@@ -63,7 +63,7 @@ pub(crate) struct ClusterController {
 
 impl ClusterController {
     fn enqueue_members(&self, cluster: &Key) {
-        for member in self.shared.writer.stores.members.of_cluster(&cluster.namespace, &cluster.name) {
+        for member in self.shared.writer.stores.members.for_cluster(&cluster.namespace, &cluster.name) {
             self.queue.enqueue_member(member.identity.key());
         }
     }
@@ -133,7 +133,7 @@ pub(crate) async fn run(
                 slots: slots.clone(),
                 slow_polls: Arc::clone(&slow_polls),
                 connected: connected.clone(),
-                metrics: controller.metrics.of_cluster(&key.namespace, &key.name),
+                metrics: controller.metrics.for_cluster(&key.namespace, &key.name),
                 key: key.clone(),
                 uid: uid.clone(),
             };
@@ -303,8 +303,8 @@ impl Driver<KubernetesPlatform> for TaskDriver {
         let before = self.before.take();
         if let Ok(pass) = result {
             // The next step of an operation follows without a rest.
-            if self.began_at.elapsed() >= SLOW_PASS && !pass.rest.is_zero() {
-                self.slow_poll_at = Some(Instant::now() + pass.rest);
+            if self.began_at.elapsed() >= SLOW_PASS && !pass.requeue_after.is_zero() {
+                self.slow_poll_at = Some(Instant::now() + pass.requeue_after);
             }
 
             self.task.metrics.operator().reconciled(NAME, "done");

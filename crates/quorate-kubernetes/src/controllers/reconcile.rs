@@ -102,7 +102,7 @@ impl<'c> Controller<'c> {
         });
 
         let start = move |object: Arc<Request>, _: Arc<()>| {
-            let key = Identity::of(object.meta()).key();
+            let key = Identity::from_metadata(object.meta()).key();
             writer.lock().apply_watcher_event(&Event::Delete(request(&key)));
 
             // Without a parent, because the span of `applier` names the arbitrary kind.
@@ -232,7 +232,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn failures_and_requeues_are_repeated_and_counted() {
-        let metrics = Metrics::of_operator();
+        let metrics = Metrics::for_operator();
         let controller = Controller::new("test").workers(1).metrics(&metrics);
         let mut names = started(controller, &[(0, "fails"), (0, "waits")], |name, count| match name {
             _ if count == 3 => Ok(None),

@@ -49,7 +49,7 @@ fn wait(kind: Option<OperationKind>, reason: &str) -> Decision {
         on: quorate_plan::WaitingOn::Quorum,
         operation: kind.map(work),
         reason: reason.into(),
-        again: Duration::ZERO,
+        requeue_after: Duration::ZERO,
     }
 }
 

@@ -15,14 +15,14 @@ pub enum LeadershipLost {
     },
     /// The Lease could not be renewed before the deadline.
     #[error(
-        "failed to renew Lease {lease} within {} s: {why}; check the API server and the network",
+        "failed to renew Lease {lease} within {} s: {reason}; check the API server and the network",
         DEADLINE.as_secs()
     )]
     NotRenewed {
         /// Namespace and name of the Lease.
         lease: String,
         /// The error of the last attempt.
-        why: String,
+        reason: String,
     },
     /// The Lease was never acquired.
     #[error("Lease {0} is not held by this replica")]

@@ -154,7 +154,7 @@ impl Elector {
                         .last_error
                         .settle()
                         .unwrap_or_else(|| "the API server did not respond".to_owned());
-                    return LeadershipLost::NotRenewed { lease: self.label(), why: reason };
+                    return LeadershipLost::NotRenewed { lease: self.label(), reason };
                 }
             }
         }

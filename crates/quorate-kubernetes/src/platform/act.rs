@@ -65,7 +65,7 @@ impl Platform for KubernetesPlatform {
     }
 
     async fn record_configurations(&self, record: &ConfigurationRecord) -> Result<(), KubernetesError> {
-        let cluster = Identity::of(&self.objects.cluster()?.metadata);
+        let cluster = Identity::from_metadata(&self.objects.cluster()?.metadata);
         let value = format!("{}/{}", self.objects.uid, json!(record));
         Ok(self
             .objects
@@ -309,7 +309,7 @@ impl Platform for KubernetesPlatform {
         Ok(self
             .objects
             .writer
-            .change::<EtcdCluster>(&Identity::of(&cluster.metadata), change)
+            .change::<EtcdCluster>(&Identity::from_metadata(&cluster.metadata), change)
             .await?)
     }
 
@@ -517,7 +517,11 @@ impl KubernetesPlatform {
         if highest == Some(serial) && recorded < Some(serial) {
             self.objects
                 .writer
-                .annotate_cluster(&Identity::of(&cluster.metadata), labels::SERIAL, &serial.to_string())
+                .annotate_cluster(
+                    &Identity::from_metadata(&cluster.metadata),
+                    labels::SERIAL,
+                    &serial.to_string(),
+                )
                 .await?;
         }
         Ok(())

@@ -66,7 +66,7 @@ impl KubernetesPlatform {
         };
 
         let value = format!("{}/{}", self.objects.uid, json!(version));
-        let cluster = Identity::of(&asker.cluster.metadata);
+        let cluster = Identity::from_metadata(&asker.cluster.metadata);
         match self
             .objects
             .writer

@@ -252,7 +252,7 @@ impl KubernetesPlatform {
     pub(super) async fn secret_inputs(&self) -> Option<u64> {
         let cluster = self.objects.cluster().ok()?;
         let external = self.shared.certificates(&cluster).external_versions().await.ok()?;
-        let users = self.shared.users.all.of_cluster(&self.objects.namespace, &self.objects.name);
+        let users = self.shared.users.all.for_cluster(&self.objects.namespace, &self.objects.name);
         let users = Vec::from_iter(users.iter().map(|user| user.identity.version));
 
         if self.requests.problem().is_some() {

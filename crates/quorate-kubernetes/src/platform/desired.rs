@@ -67,7 +67,7 @@ fn desired(
     let spec = effective.valid_spec(objects);
     let mut desired = validate::check(&objects.name, &spec).map_err(|problems| {
         let reason = problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-        KubernetesError::Refused { name: objects.name.clone(), why: reason }
+        KubernetesError::Refused { name: objects.name.clone(), reason }
     })?;
 
     desired.tls = sources(objects, cluster);
@@ -124,7 +124,7 @@ fn kept_settings(cluster: &EtcdCluster, desired: &Desired) -> Vec<String> {
     let mut warnings = Vec::new();
 
     let version = desired.version.to_string();
-    if spec.version.is_none() && version != PinnedDefaults::of_new_cluster().version {
+    if spec.version.is_none() && version != PinnedDefaults::for_new_cluster().version {
         warnings.push(format!("spec.version is unset, so etcd stays at {version}"));
     }
 

@@ -105,16 +105,16 @@ pub(super) fn core_spec(objects: &ClusterObjects, cluster: &EtcdCluster) -> Etcd
     let pinned = pinned_defaults(objects, cluster).unwrap_or_else(|| {
         record(cluster)
             .join()
-            .map_or_else(|| new_cluster_defaults(cluster), PinnedDefaults::of_join)
+            .map_or_else(|| new_cluster_defaults(cluster), PinnedDefaults::from_join)
     });
     EtcdClusterSpec { backup: None, services: None, drain_policy: None, ..cluster.spec.completed(pinned) }
 }
 
 /// Returns the defaults of a new cluster, with the version of its backup if the default version cannot read that.
 fn new_cluster_defaults(cluster: &EtcdCluster) -> PinnedDefaults {
-    let mut defaults = PinnedDefaults::of_new_cluster();
+    let mut defaults = PinnedDefaults::for_new_cluster();
     if let Some(version) = parse_own_annotation::<String>(cluster, labels::BACKUP_VERSION)
-        && Minor::of(&version) > Minor::of(&defaults.version)
+        && Minor::from_version(&version) > Minor::from_version(&defaults.version)
     {
         defaults.version = version;
     }
@@ -130,7 +130,7 @@ fn pinned_defaults(objects: &ClusterObjects, cluster: &EtcdCluster) -> Option<Pi
     let of_voters = members
         .iter()
         .filter(|member| member.votes())
-        .map(|member| PinnedDefaults::of_members(member.object.spec.version, &member.object.spec.options));
+        .map(|member| PinnedDefaults::from_members(member.object.spec.version, &member.object.spec.options));
     if let Some(defaults) = known_good_defaults(&configurations, of_voters) {
         return Some(defaults);
     }
@@ -147,7 +147,7 @@ fn pinned_defaults(objects: &ClusterObjects, cluster: &EtcdCluster) -> Option<Pi
 
     let oldest = members.iter().min_by_key(|member| member.object.spec.serial);
     let options = oldest.map(|member| member.object.spec.options.clone()).unwrap_or_default();
-    Some(PinnedDefaults::of_members(version, &options))
+    Some(PinnedDefaults::from_members(version, &options))
 }
 
 #[cfg(test)]
@@ -162,7 +162,7 @@ mod tests {
             serde_json::from_value(json!({ "metadata": { "name": "demo" }, "spec": spec })).unwrap();
         let core = cluster
             .spec
-            .completed(PinnedDefaults::of_members("3.5.35", &Default::default()));
+            .completed(PinnedDefaults::from_members("3.5.35", &Default::default()));
         let effective = EffectiveCluster::isolating(Arc::new(cluster), &core, is_formed);
         let is_changed = json!(effective.cluster.spec) != spec;
         assert!(!is_changed || !effective.not_applied.is_empty(), "{spec} was replaced silently");

@@ -34,7 +34,7 @@ impl KubernetesPlatform {
         let cluster = self.objects.cluster()?;
         if let Some(annotation) = super::formed::damaged_annotation(&cluster) {
             let why = format!("the annotation {annotation} is damaged; restore it from a copy, or remove it");
-            return Err(KubernetesError::Refused { name: self.objects.name.clone(), why });
+            return Err(KubernetesError::Refused { name: self.objects.name.clone(), reason: why });
         }
         Box::pin(self.resume_restored(&cluster)).await?;
 

@@ -134,7 +134,7 @@ mod tests {
             "cluster": "demo", "clusterUid": "new", "serial": 1, "version": "3.6.16", "image": "etcd",
         });
         let mut member = EtcdMember::new("demo-a", serde_json::from_value(spec).unwrap());
-        let may = |object| may_have_formed(&ClusterView::of(object), &member);
+        let may = |object| may_have_formed(&ClusterView::new(object), &member);
         let invalid = InvalidObject { error: "spec.size: no number".into(), metadata: ObjectMeta::default() };
         assert!(may(Err(invalid)));
         assert!(may(Ok(cluster(json!({}), Some("1a")))));
@@ -143,7 +143,7 @@ mod tests {
         assert!(may(Ok(replaced())));
         member.metadata.annotations = Some([(labels::REPLACE_DATA.to_owned(), "{}".to_owned())].into());
         assert!(
-            !may_have_formed(&ClusterView::of(Ok(replaced())), &member),
+            !may_have_formed(&ClusterView::new(Ok(replaced())), &member),
             "the member belongs to the successor cluster"
         );
     }

@@ -57,14 +57,14 @@ impl KubernetesPlatform {
 
             let quota = self.shared.exceeded_quotas.lock().get(&member.identity.key()).cloned();
             if let Some(quota) = quota
-                && let Process::Blocked { why, .. } = &mut observed.process
+                && let Process::Blocked { reason, .. } = &mut observed.process
                 && self.objects.pod(name).is_none()
             {
-                *why += "; raise the ResourceQuota";
+                *reason += "; raise the ResourceQuota";
                 if limits_storage(&quota)
                     && let Some(advice) = self.storage_advice(parsed, held_pvc)
                 {
-                    *why += &advice;
+                    *reason += &advice;
                 }
                 observed.blocker.get_or_insert(Blocker::Manual);
             }

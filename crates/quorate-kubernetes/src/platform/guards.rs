@@ -56,14 +56,14 @@ pub(crate) enum Query {
     /// The guard is too old for its report to be used.
     TooOld,
     /// The guard does not respond, or its response cannot be parsed.
-    Silent,
+    NoResponse,
 }
 
 impl Query {
     pub(crate) fn report(self) -> Option<GuardReport> {
         match self {
             Self::Reported(report, _) => Some(*report),
-            Self::TooOld | Self::Silent => None,
+            Self::TooOld | Self::NoResponse => None,
         }
     }
 }
@@ -92,13 +92,13 @@ impl Guards {
     /// Returns the report of the guard in a Pod.
     pub(crate) async fn query(&self, pod: &PodView) -> Query {
         let Some(reply) = self.get_state(pod).await else {
-            return Query::Silent;
+            return Query::NoResponse;
         };
 
         match GuardReport::from_json(&reply.body) {
             Ok(Some(report)) => Query::Reported(Box::new(report), reply.date),
             Ok(None) => Query::TooOld,
-            Err(_) => Query::Silent,
+            Err(_) => Query::NoResponse,
         }
     }
 
@@ -219,7 +219,9 @@ impl Guards {
         body: Vec<u8>,
     ) -> Result<(), GuardError> {
         match self.send(pod, name, uid, path, body).await? {
-            Response::Rejected(why) => Err(GuardError::Refused { member: name.to_owned(), what: path, why }),
+            Response::Rejected(reason) => {
+                Err(GuardError::Refused { member: name.to_owned(), what: path, reason })
+            }
             Response::Done | Response::Skipped => Ok(()),
         }
     }
@@ -239,7 +241,7 @@ impl Guards {
             .one_shot
             .post(&format!("{}/{path}", url(Scheme::Http, address, GUARD_PORT)), uid, body, PATIENCE)
             .await
-            .map_err(|source| GuardError::Silent { member: name.to_owned(), source })?;
+            .map_err(|source| GuardError::NoResponse { member: name.to_owned(), source })?;
 
         match reply.status {
             204 => Ok(Response::Skipped),
@@ -249,7 +251,7 @@ impl Guards {
             _ => Err(GuardError::Refused {
                 member: name.to_owned(),
                 what: path,
-                why: String::from_utf8_lossy(&reply.body).into_owned(),
+                reason: String::from_utf8_lossy(&reply.body).into_owned(),
             }),
         }
     }

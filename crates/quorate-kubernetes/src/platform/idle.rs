@@ -54,11 +54,11 @@ impl Facts {
 }
 
 fn has_current_certificates(world: &World, side: Side, now: Timestamp) -> bool {
-    let Certificates { leaves, problem, authorities, .. } = world.certificates.get(side);
+    let Certificates { leaf_certificates, problem, authorities, .. } = world.certificates.get(side);
     problem.is_none()
         && world.desired.ca_changes.get(side).is_none()
-        && (leaves.is_empty() || !authorities.is_empty())
-        && leaves.iter().all(|leaf| now < renewal(leaf.since, leaf.until))
+        && (leaf_certificates.is_empty() || !authorities.is_empty())
+        && leaf_certificates.iter().all(|leaf| now < renewal(leaf.since, leaf.until))
 }
 
 /// A deleted Secret may be the cause, for example of a backup whose Pod does not start.

@@ -22,7 +22,7 @@ impl KubernetesPlatform {
         };
 
         let access = self.access(spec).await?;
-        let source = Inspection::of(&spec.endpoints, &access).await?;
+        let source = Inspection::run(&spec.endpoints, &access).await?;
         self.check_conflicts(source.cluster_id, |_| true)?;
 
         let certificates = self.shared.certificates(cluster);
@@ -49,13 +49,13 @@ impl KubernetesPlatform {
         Ok(self
             .objects
             .writer
-            .change::<EtcdCluster>(&Identity::of(&cluster.metadata), change)
+            .change::<EtcdCluster>(&Identity::from_metadata(&cluster.metadata), change)
             .await?)
     }
 
     async fn access(&self, spec: &JoinSpec) -> Result<Access, KubernetesError> {
         let mut access = Access::default();
-        for (location, entries) in Access::places(spec) {
+        for (location, entries) in Access::secrets(spec) {
             let name = location.secret_name.as_ref().ok_or_else(|| {
                 JoinError("`folder` is not supported on Kubernetes; use `secretName`".into())
             })?;

@@ -81,7 +81,7 @@ impl KubernetesPlatform {
         let cluster = &objects.name;
 
         // Members with an emptyDir have data without a PVC.
-        let pods = objects.writer.stores.pods.of_cluster(namespace, cluster);
+        let pods = objects.writer.stores.pods.for_cluster(namespace, cluster);
         let has_members = !objects.members().is_empty()
             || !objects.orphaned_members().is_empty()
             || pods.iter().any(|pod| velero::is_ownerless(pod));

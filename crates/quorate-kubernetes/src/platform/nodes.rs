@@ -63,7 +63,7 @@ impl Nodes {
 
         let host = match nodes.as_deref() {
             Some([node, ..]) => Host { leaving: moves_on_drain && is_drained(node), ..host(node) },
-            Some([]) if is_suspect => Host { trouble: Some(deleted(name)), ..Host::default() },
+            Some([]) if is_suspect => Host { problem: Some(deleted(name)), ..Host::default() },
             Some([]) | None => Host::default(),
         };
         Host { name: name.to_owned(), occupied: true, ..host }
@@ -253,7 +253,7 @@ fn trimmed(mut node: Node) -> Node {
 
 fn host(node: &Node) -> Host {
     let zone = node.labels().get(ZONE).cloned().unwrap_or_default();
-    Host { name: node.name_any(), zone, trouble: problem(node), ..Host::default() }
+    Host { name: node.name_any(), zone, problem: problem(node), ..Host::default() }
 }
 
 /// Describes a node that is not ready, and what to do about it.
@@ -313,7 +313,7 @@ mod tests {
         );
         let advice = "if it is powered off and permanently lost, run `kubectl taint node node2 \
                       node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`";
-        let problem = |ready| host(&node(ready, &[])).trouble.unwrap();
+        let problem = |ready| host(&node(ready, &[])).problem.unwrap();
         assert_eq!(
             problem("Unknown"),
             format!("node node2 has been silent since 2026-01-01T00:00:00Z; {advice}")

@@ -90,14 +90,14 @@ fn still_running(pod: &PodView) -> PodView {
     let mut pod = pod.clone();
     pod.identity.deleting = false;
     pod.ready.is = false;
-    pod.ready.why = "it was deleted, and stops as soon as its node returns".into();
+    pod.ready.reason = "it was deleted, and stops as soon as its node returns".into();
     pod
 }
 
 /// Detects a failed node without permission to read nodes: unlike a kubelet, the node controller gives no message when
 /// it marks a Pod as not ready.
 fn is_on_failed_node(PodView { ready, .. }: &PodView) -> bool {
-    !ready.is && ready.since.is_some() && ready.why.is_empty()
+    !ready.is && ready.since.is_some() && ready.reason.is_empty()
 }
 
 /// Names a spec field that changed after the member was created and that only a new member can apply.
@@ -217,7 +217,7 @@ impl KubernetesPlatform {
 
         // A Pod on a silent node keeps running although it is being deleted.
         let is_lingering =
-            !matches!(response, Query::Silent) && pod.as_ref().is_some_and(|pod| pod.identity.deleting);
+            !matches!(response, Query::NoResponse) && pod.as_ref().is_some_and(|pod| pod.identity.deleting);
         let pod = pod.map(|pod| {
             if is_lingering {
                 Arc::new(still_running(&pod))
@@ -230,7 +230,7 @@ impl KubernetesPlatform {
         let (guard, date, old_guard) = match response {
             Query::Reported(report, date) => (Some(*report), date, None),
             Query::TooOld => (None, None, Some(GuardError::TooOld(name.clone()).to_string())),
-            Query::Silent => (None, None, None),
+            Query::NoResponse => (None, None, None),
         };
         let space = guard.as_ref().and_then(|guard| guard.space);
 
@@ -247,7 +247,7 @@ impl KubernetesPlatform {
 
         let creation_error = self.creation_error(member);
         let formed = formed_with(cluster, &member.object);
-        let node_failed = host.as_ref().is_some_and(|host| host.trouble.is_some())
+        let node_failed = host.as_ref().is_some_and(|host| host.problem.is_some())
             || pod.as_deref().is_some_and(is_on_failed_node);
         let misplaced = replacement_reason(member, cluster, formed.is_some(), misplaced);
 
@@ -349,13 +349,13 @@ impl KubernetesPlatform {
     /// deleted is asked only if the node is not ready, because it is otherwise about to exit.
     async fn query_guard_and_node(&self, pod: Option<&PodView>, node: Option<&str>) -> (Query, Option<Host>) {
         let (Some(pod), Some(node)) = (pod, node) else {
-            return (Query::Silent, None);
+            return (Query::NoResponse, None);
         };
 
         let guards = &self.shared.guards;
         let is_deleting = pod.identity.deleting;
         let mut response = if is_deleting {
-            Query::Silent
+            Query::NoResponse
         } else {
             guards.query(pod).await
         };
@@ -363,11 +363,11 @@ impl KubernetesPlatform {
         let is_starting = pod
             .created
             .is_some_and(|created| elapsed(created, Timestamp::now()) < POD_STARTUP);
-        let is_suspect = !is_starting && (matches!(response, Query::Silent) || !pod.ready.is);
+        let is_suspect = !is_starting && (matches!(response, Query::NoResponse) || !pod.ready.is);
         let host =
             Box::pin(self.nodes.host(&self.objects.writer, node, is_suspect, self.moves_on_drain())).await;
 
-        if is_deleting && host.trouble.is_some() {
+        if is_deleting && host.problem.is_some() {
             response = guards.query(pod).await;
         }
         (response, Some(host))
@@ -419,7 +419,7 @@ impl KubernetesPlatform {
         let reason = format!(
             "its EtcdMember was deleted and is being recreated from its PVC in namespace {namespace}"
         );
-        let process = Process::Blocked { why: reason, at: Timestamp::UNIX_EPOCH };
+        let process = Process::Blocked { reason, at: Timestamp::UNIX_EPOCH };
         let data = Data::known(true, true);
 
         Member {
@@ -439,7 +439,7 @@ impl KubernetesPlatform {
             .writer
             .stores
             .pods
-            .of_cluster(&self.objects.namespace, &self.objects.name);
+            .for_cluster(&self.objects.namespace, &self.objects.name);
 
         let mut seen = self.readiness_since.lock();
         let previous = std::mem::take(&mut *seen);

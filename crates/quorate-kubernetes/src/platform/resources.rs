@@ -76,7 +76,7 @@ impl KubernetesPlatform {
         };
 
         if resources.pending_resize.is_some() {
-            let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
+            let desired = InPlaceFields::from_template(cluster.spec.pod_template.as_ref());
             let running = running_fields(member, pod, &desired);
             resources.awaits_lower_cpu_limit = desired.has_lower_limit(&running, labels::CONTAINER, "cpu");
             resources.awaits_lower_memory_limit =

@@ -103,7 +103,7 @@ impl KubernetesPlatform {
         let change = json!({ "metadata": metadata });
         self.objects
             .writer
-            .change::<EtcdCluster>(&Identity::of(&current.metadata), change)
+            .change::<EtcdCluster>(&Identity::from_metadata(&current.metadata), change)
             .await?;
         Ok(true)
     }
@@ -153,7 +153,7 @@ impl KubernetesPlatform {
         let guard = match guards.query(&pod).await {
             Query::Reported(report, _) => *report,
             Query::TooOld => return Err(GuardError::TooOld(member.identity.name.clone()).into()),
-            Query::Silent => return Err(stale()),
+            Query::NoResponse => return Err(stale()),
         };
 
         let is_drill = member.object.spec.restores.as_ref().is_some_and(|source| source.drill);

@@ -119,7 +119,8 @@ impl KubernetesPlatform {
 
         // An update in place reaches the Pod before its EtcdMember.
         self.objects.pod(&predecessor.name.0).is_none_or(|pod| {
-            InPlaceFields::read(pod.in_place.as_deref()) == InPlaceFields::of(spec.pod_template.as_ref())
+            InPlaceFields::read(pod.in_place.as_deref())
+                == InPlaceFields::from_template(spec.pod_template.as_ref())
                 && pod.resources.unapplied.is_none()
         })
     }

@@ -75,7 +75,7 @@ fn is_down_with_its_node(world: &World, member: &Member) -> bool {
     let has_node_failed = world
         .hosts
         .iter()
-        .any(|host| host.name == member.node && host.trouble.is_some());
+        .any(|host| host.name == member.node && host.problem.is_some());
     let is_silent = member.report.is_none() && !member.supervisor_responded;
 
     has_node_failed && is_silent

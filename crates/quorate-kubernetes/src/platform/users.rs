@@ -10,12 +10,12 @@ use super::cluster::KubernetesPlatform;
 impl KubernetesPlatform {
     /// Returns the desired users with their password marks, or `None` until all EtcdUsers have been listed.
     pub(super) async fn desired_users(&self, cluster: &EtcdCluster) -> Option<Users> {
-        let mut users = self.shared.users.of_cluster(cluster)?;
+        let mut users = self.shared.users.for_cluster(cluster)?;
         let secrets = &self.shared.secrets;
         let admin = self.password.lock().clone().flatten();
 
         let mut passwords = BTreeMap::new();
-        for user in self.shared.users.all.of_cluster(&self.objects.namespace, &self.objects.name) {
+        for user in self.shared.users.all.for_cluster(&self.objects.namespace, &self.objects.name) {
             let name = user.name();
             let Some(source) = self.shared.credential_specs.get(&user).password else {
                 continue;
@@ -40,7 +40,7 @@ impl KubernetesPlatform {
 
     /// Returns the UIDs of the EtcdUsers that refer to the cluster, by etcd user name.
     pub(super) fn user_uids(&self) -> BTreeMap<String, String> {
-        let users = self.shared.users.all.of_cluster(&self.objects.namespace, &self.objects.name);
+        let users = self.shared.users.all.for_cluster(&self.objects.namespace, &self.objects.name);
         users.iter().map(|user| (user.name(), user.identity.uid.clone())).collect()
     }
 }

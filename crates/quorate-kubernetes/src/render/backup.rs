@@ -302,7 +302,7 @@ fn apply_template(
     object: String,
 ) -> Result<Pod, RenderError> {
     let invalid =
-        |reason| RenderError::Template { template: Template::Backup, object: object.clone(), why: reason };
+        |reason| RenderError::Template { template: Template::Backup, object: object.clone(), reason };
 
     if let Some(desired) = desired {
         template::check(desired).map_err(invalid)?;

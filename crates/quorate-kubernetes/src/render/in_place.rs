@@ -50,7 +50,7 @@ pub(crate) struct InPlaceFields {
 
 impl InPlaceFields {
     /// Extracts the fields from a Pod template.
-    pub(crate) fn of(template: Option<&Value>) -> Self {
+    pub(crate) fn from_template(template: Option<&Value>) -> Self {
         let entries = |field: &str| {
             let value = template.and_then(|template| template.pointer(&format!("/metadata/{field}")));
             value.and_then(Value::as_object).cloned().unwrap_or_default()
@@ -223,7 +223,8 @@ pub(super) fn fingerprinted_part(template: Option<&Value>) -> Value {
 /// Returns whether two templates differ, and only in fields that can be changed in place. If other fields
 /// differ too, the Pod is recreated, which applies all changes at once.
 pub(crate) fn differ_in_place(old: Option<&Value>, new: Option<&Value>) -> bool {
-    InPlaceFields::of(old) != InPlaceFields::of(new) && fixed_part(old) == fixed_part(new)
+    InPlaceFields::from_template(old) != InPlaceFields::from_template(new)
+        && fixed_part(old) == fixed_part(new)
 }
 
 /// Returns a container's resources if they can be resized in place.
@@ -354,7 +355,7 @@ mod tests {
 
     #[test]
     fn differences_are_detected_after_a_round_trip() {
-        let fields = |text: &str| InPlaceFields::of(Some(&template(text)));
+        let fields = |text: &str| InPlaceFields::from_template(Some(&template(text)));
         let old = fields(
             "{metadata: {labels: {a: b, c: d}, annotations: {e: f}}, spec: {containers: [{name: etcd, resources: \
              {limits: {memory: 1Gi}}}]}}",
@@ -397,7 +398,7 @@ mod tests {
         use InPlaceChange::{FewerResources, MoreResources};
         let fields = |resources: &str| {
             let text = format!("{{spec: {{containers: [{{name: etcd, resources: {{{resources}}}}}]}}}}");
-            InPlaceFields::of(Some(&quorate_util::yaml::from_str(&text).unwrap()))
+            InPlaceFields::from_template(Some(&quorate_util::yaml::from_str(&text).unwrap()))
         };
         for (old, new, expected) in [
             ("limits: {cpu: 2}", "limits: {cpu: 2m}", FewerResources),

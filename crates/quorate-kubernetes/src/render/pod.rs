@@ -61,22 +61,23 @@ pub fn pod(member: &EtcdMember, started: bool, context: &RenderContext) -> Resul
 
     // A member that was started has data and votes even while unready, so it still gets a Pod.
     if !started && let Some(reason) = member.spec.version.never_ready() {
-        return Err(RenderError::NeverReady { object, why: reason });
+        return Err(RenderError::NeverReady { object, reason });
     }
     let selection = if started {
         None
     } else {
         restore::selection(member)
-            .map_err(|error| RenderError::NeverReady { object: object.clone(), why: error })?
+            .map_err(|error| RenderError::NeverReady { object: object.clone(), reason: error })?
     };
 
-    let unwritable =
-        |error: serde_json::Error| RenderError::Unwritable { object: object.clone(), why: error.to_string() };
+    let unwritable = |error: serde_json::Error| RenderError::Unwritable {
+        object: object.clone(),
+        reason: error.to_string(),
+    };
     let mut pod = base_pod(member, started, selection, context).map_err(unwritable)?;
     ImagePull::from_member(member).apply(&mut pod);
 
-    let invalid =
-        |reason| RenderError::Template { template: Template::Pod, object: object.clone(), why: reason };
+    let invalid = |reason| RenderError::Template { template: Template::Pod, object: object.clone(), reason };
     if let Some(desired) = &member.spec.pod_template {
         template::check(desired).map_err(invalid)?;
         clamp_defaults(&mut pod, desired);
@@ -89,7 +90,7 @@ pub fn pod(member: &EtcdMember, started: bool, context: &RenderContext) -> Resul
     let mut pod: Pod = serde_json::from_value(pod).map_err(|error| invalid(error.to_string()))?;
     pod.metadata.owner_references = Some(vec![meta::blocking_owner(member)]);
     meta::set_fingerprint(&mut pod.metadata, pod_fingerprint(member));
-    if let Some(in_place) = InPlaceFields::of(member.spec.pod_template.as_ref()).written() {
+    if let Some(in_place) = InPlaceFields::from_template(member.spec.pod_template.as_ref()).written() {
         pod.annotations_mut().insert(labels::CHANGED_IN_PLACE.to_owned(), in_place);
     }
 
@@ -402,7 +403,7 @@ pub fn assignment(member: &EtcdMember, started: bool, peers: String) -> Assignme
         peers,
         started,
         restores: if started { None } else { restore::source(member) },
-        alone: member.annotations().contains_key(labels::SOLE_VOLUME),
+        is_sole_volume: member.annotations().contains_key(labels::SOLE_VOLUME),
     }
 }
 

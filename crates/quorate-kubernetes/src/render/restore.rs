@@ -175,12 +175,12 @@ fn is_persistent(mount: &Value, template: Option<&Value>) -> bool {
 pub(super) fn source(member: &EtcdMember) -> Option<backup::Source> {
     let source = member.spec.restores.as_ref()?;
     Some(backup::Source {
-        own: format!("{}/{}", member.namespace().unwrap_or_default(), member.spec.cluster),
+        own_cluster: format!("{}/{}", member.namespace().unwrap_or_default(), member.spec.cluster),
         url: source.store.address(pod::VOLUME),
         cluster: source.cluster.clone(),
         // `selection` refuses an invalid point. No backup has revision 0, whereas `None` would mean the latest data.
         at: target(member, source).unwrap_or(Some(RecoveryTarget::Revision(0))),
-        seen: member.spec.seen_revision,
+        highest_revision: member.spec.seen_revision,
     })
 }
 

@@ -54,7 +54,7 @@ pub fn client_service(cluster: &EtcdCluster, listens: &[Listen]) -> Result<Servi
     let invalid = |reason: String| RenderError::Template {
         template: Template::ClientService,
         object: format!("Service {name}"),
-        why: reason,
+        reason,
     };
     template::check_service(desired).map_err(invalid)?;
 

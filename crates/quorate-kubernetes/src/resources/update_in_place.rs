@@ -62,8 +62,8 @@ impl InPlaceUpdates {
         member: &MemberView,
         has_no_pod: bool,
     ) -> InPlace {
-        let stored = InPlaceFields::of(member.object.spec.pod_template.as_ref());
-        let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
+        let stored = InPlaceFields::from_template(member.object.spec.pod_template.as_ref());
+        let desired = InPlaceFields::from_template(cluster.spec.pod_template.as_ref());
         let defaults = ResourceDefaults::from_members([&member.object]);
         let recorded = last_update(member);
 
@@ -129,7 +129,7 @@ impl InPlaceUpdates {
     fn record_refusal(&self, cluster: &EtcdCluster, member: &MemberView, pod: &PodView, error: &CallError) {
         let refusal = Refusal {
             pod: pod.identity.uid.clone(),
-            desired: InPlaceFields::of(cluster.spec.pod_template.as_ref()),
+            desired: InPlaceFields::from_template(cluster.spec.pod_template.as_ref()),
             reason: error.to_string(),
         };
         self.refusals.lock().insert(member.identity.name.clone(), refusal);
@@ -159,7 +159,7 @@ impl InPlaceUpdates {
             );
         }
 
-        let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
+        let desired = InPlaceFields::from_template(cluster.spec.pod_template.as_ref());
         let reason = self
             .obstacle(member, pod, &desired)
             .or_else(|| overdue_resize(member, pod, cluster))?;
@@ -200,7 +200,8 @@ pub(crate) async fn record_applied(
             continue;
         }
 
-        let is_applied = InPlaceFields::read(pod.in_place.as_deref()) == InPlaceFields::of(template)
+        let is_applied = InPlaceFields::read(pod.in_place.as_deref())
+            == InPlaceFields::from_template(template)
             && unconfirmed_resize(&member, &pod).is_none();
         if is_applied {
             // An operator with a faster clock may have requested the resize.
@@ -219,7 +220,7 @@ fn last_update(member: &MemberView) -> Option<Timestamp> {
 
 /// Names the containers to which the operator has given other resources than their EtcdMember records.
 fn unrecorded_containers(member: &MemberView, pod: &PodView) -> Vec<String> {
-    let stored = InPlaceFields::of(member.object.spec.pod_template.as_ref());
+    let stored = InPlaceFields::from_template(member.object.spec.pod_template.as_ref());
     InPlaceFields::read(pod.in_place.as_deref()).resized(&stored)
 }
 
@@ -289,7 +290,7 @@ fn own_pod(objects: &ClusterObjects, member: &MemberView) -> Option<Arc<PodView>
 /// Returns whether the spec has other CPU or memory settings than the operator has given the Pod.
 pub(crate) fn needs_resize(pod: &PodView, cluster: &EtcdCluster) -> bool {
     let current = InPlaceFields::read(pod.in_place.as_deref());
-    let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
+    let desired = InPlaceFields::from_template(cluster.spec.pod_template.as_ref());
     !desired.resized(&current).is_empty()
 }
 
@@ -327,7 +328,7 @@ async fn change_pod(
     member: &MemberView,
     pod: &PodView,
 ) -> Result<(), KubernetesError> {
-    let desired = &InPlaceFields::of(cluster.spec.pod_template.as_ref());
+    let desired = &InPlaceFields::from_template(cluster.spec.pod_template.as_ref());
     let current = &InPlaceFields::read(pod.in_place.as_deref());
 
     let mut object = member.object.clone();
@@ -405,11 +406,12 @@ mod tests {
     #[test]
     fn the_patch_sets_new_values_and_removes_old_ones() {
         let template = |text: &str| yaml::from_str::<Value>(text).unwrap();
-        let current = InPlaceFields::of(Some(&template(
+        let current = InPlaceFields::from_template(Some(&template(
             "{metadata: {labels: {old: x, kept: x}, annotations: {old: x}}}",
         )));
-        let desired =
-            InPlaceFields::of(Some(&template("{metadata: {labels: {kept: y}, annotations: {new: y}}}")));
+        let desired = InPlaceFields::from_template(Some(&template(
+            "{metadata: {labels: {kept: y}, annotations: {new: y}}}",
+        )));
         let rendered: v1::Pod = serde_json::from_value(json!({
             "metadata": {
                 "labels": { "quorate.dev/cluster": "demo", "kept": "y" },
@@ -430,8 +432,11 @@ mod tests {
         assert_eq!(annotations[labels::CHANGED_IN_PLACE], json!(desired.written()));
         assert!(!annotations.contains_key(labels::FINGERPRINT));
         let previous = "{spec: {containers: [{name: etcd, resources: {limits: {memory: 2Gi, cpu: 1}, requests: {cpu: 1}}}]}}";
-        let changed =
-            resize_patch(&rendered, &["etcd".to_owned()], &InPlaceFields::of(Some(&template(previous))));
+        let changed = resize_patch(
+            &rendered,
+            &["etcd".to_owned()],
+            &InPlaceFields::from_template(Some(&template(previous))),
+        );
         let desired = json!({ "limits": { "memory": "1Gi", "cpu": null }, "requests": { "cpu": null } });
         assert_eq!(changed, [json!({ "name": "etcd", "resources": desired })], "removed values are null");
     }

@@ -18,7 +18,7 @@ async fn of_many_due_backups_only_as_many_are_created_as_there_are_slots() {
             .writer
             .stores
             .clusters
-            .learn(ClusterView::of(Ok(serde_json::from_value(due).unwrap())));
+            .learn(ClusterView::new(Ok(serde_json::from_value(due).unwrap())));
     }
     let queue = Arc::new(WorkQueue::new(mpsc::unbounded_channel().0, shared.members_due.clone()));
     let (shared, client) = (Arc::new(shared), server.client.get().unwrap());

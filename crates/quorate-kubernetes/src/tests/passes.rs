@@ -95,7 +95,7 @@ impl Api {
     /// Sends the EtcdCluster to the cache, as the watch does.
     fn deliver(&self) {
         let cluster = serde_json::from_value(self.cluster.lock().clone()).unwrap();
-        self.stores.clusters.learn(ClusterView::of(Ok(cluster)));
+        self.stores.clusters.learn(ClusterView::new(Ok(cluster)));
     }
 
     fn annotation(&self, name: &str) -> Value {
@@ -134,7 +134,7 @@ async fn the_previous_data_is_kept_if_a_restore_is_canceled_during_the_switch() 
         merge(&mut previous, &json!({ "status": { "started": started } }));
         api.stores
             .members
-            .learn(MemberEntry::of(Ok(serde_json::from_value(previous).unwrap())));
+            .learn(MemberEntry::new(Ok(serde_json::from_value(previous).unwrap())));
         let identity = Identity { cluster: Some("demo".into()), ..recreated().identity };
         api.stores
             .claims
@@ -205,7 +205,7 @@ async fn the_time_without_a_pod_counts_from_the_last_change_of_the_member() {
         merge(&mut without_pod, &json!({ "spec": { "image": image, "draining": long_ago } }));
         api.stores
             .members
-            .learn(MemberEntry::of(Ok(serde_json::from_value(without_pod).unwrap())));
+            .learn(MemberEntry::new(Ok(serde_json::from_value(without_pod).unwrap())));
 
         let members = platform.observe().await.unwrap().members;
         members.into_iter().find(|member| member.name.0 == "demo-c").unwrap()

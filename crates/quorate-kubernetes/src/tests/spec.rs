@@ -24,7 +24,7 @@ async fn an_invalid_drain_policy_or_invalid_extra_backups_are_reported_and_stop_
         let (_server, shared) = operator(BTreeMap::new(), Identity::default()).await;
         let cluster = cluster_with(field, value);
         assert_eq!(cluster.spec.backup.as_ref().and_then(render::unusable_policy), None);
-        shared.writer.stores.clusters.learn(ClusterView::of(Ok(cluster)));
+        shared.writer.stores.clusters.learn(ClusterView::new(Ok(cluster)));
 
         let objects = ClusterObjects::new(shared.writer.clone(), &key("demo"), "c".into());
         let parsed = ParsedCluster::from_cache(&objects).unwrap();

@@ -76,7 +76,7 @@ pub(super) fn loopback_only(addresses: &Addresses) -> Addresses {
 
 /// Returns the paths of the certificate files in `dir`, for each side that has a TLS listener.
 pub(crate) fn certificates(assignment: &Assignment, dir: &Path) -> Sides<Option<CertificateFiles>> {
-    CertificateFiles::of(&assignment.transport, |side| {
+    CertificateFiles::for_transport(&assignment.transport, |side| {
         [certificate_file(side), key_file(side), authorities_file(side)].map(|name| dir.join(name))
     })
 }

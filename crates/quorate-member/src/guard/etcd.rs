@@ -52,7 +52,7 @@ fn is_setting(name: &str) -> bool {
 ///
 /// Returns whether etcd closed its data before the timeout.
 pub(super) async fn stop(child: &mut Child, data: &Path) -> bool {
-    let closing = Closing::of(data);
+    let closing = Closing::new(data);
 
     // The child has not been reaped, so its PID cannot have been reused.
     if let Some(pid) = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw)

@@ -21,7 +21,7 @@ impl Guard {
     pub(super) fn must_force_new_cluster(&self) -> Result<bool, String> {
         let assignment = &self.state.assignment;
         match self.state.markers.owner() {
-            Owner::Marked(mark) => Ok(assignment.alone && mark.uid != assignment.uid),
+            Owner::Marked(mark) => Ok(assignment.is_sole_volume && mark.uid != assignment.uid),
             Owner::Unmarked => Ok(false),
             Owner::Unreadable(error) => Err(error),
         }

@@ -34,7 +34,7 @@ async fn try_transfer(http: &Http, addresses: &Addresses) -> Result<Option<Membe
         metrics_url: Some(to_loopback(&addresses.listen_metrics_url)),
     };
     let members_url = format!("{}/members", endpoint.peer_url.trim_end_matches('/'));
-    let client = MemberClient::new(endpoint, http.clone(), None).patient();
+    let client = MemberClient::new(endpoint, http.clone(), None).with_long_deadlines();
 
     // The member's own readiness is irrelevant, and checking it takes seconds without a quorum.
     let report = client.report_of_ready().await.map_err(|failure| failure.to_string())?;
@@ -84,7 +84,7 @@ async fn query(http: &Http, member: &PeerMember) -> Option<Report> {
         peer_url: member.peer_urls.first()?.clone(),
         metrics_url: None,
     };
-    let client = MemberClient::new(endpoint, http.clone(), None).patient();
+    let client = MemberClient::new(endpoint, http.clone(), None).with_long_deadlines();
 
     let report = client.report().await.ok()?;
     if report.id.0 != member.id {
@@ -116,7 +116,7 @@ pub(super) fn first_usable_url<'u>(
     mut urls: impl Iterator<Item = &'u str>,
     credentials: &Credentials,
 ) -> Option<&'u str> {
-    urls.find(|url| Scheme::of(url) == Scheme::Http || credentials.client.is_some())
+    urls.find(|url| Scheme::from_url(url) == Scheme::Http || credentials.client.is_some())
 }
 
 #[cfg(test)]

@@ -176,11 +176,11 @@ impl Markers {
     /// change the ownership of some volume types, such as hostPath and NFS.
     pub(crate) fn describe_error(&self, error: &FileError) -> String {
         // A container that starts on a read-only mount keeps that flag after the node has remounted the volume.
-        if let FileError::Io { doing, path, source } = error
+        if let FileError::Io { operation, path, source } = error
             && source.kind() == ErrorKind::ReadOnlyFilesystem
         {
             return format!(
-                "{doing} {} failed: {source}; repair the volume on its node; a PVC may then stay read-only until you \
+                "{operation} {} failed: {source}; repair the volume on its node; a PVC may then stay read-only until you \
                  delete the Pod",
                 path.display()
             );
@@ -255,7 +255,9 @@ mod tests {
         markers.mark(&mark).unwrap();
         assert_eq!((markers.owner(), markers.started_in_pod().unwrap()), (Owner::Marked(mark.clone()), true));
         std::fs::write(volume.join("quorate.json"), "{").unwrap();
-        assert!(matches!(markers.owner(), Owner::Unreadable(why) if why.contains("quorate.json is corrupt")));
+        assert!(
+            matches!(markers.owner(), Owner::Unreadable(reason) if reason.contains("quorate.json is corrupt"))
+        );
         markers.unmark().unwrap();
         assert_eq!((markers.owner(), markers.started_in_pod().unwrap()), (Owner::Unmarked, false));
         std::fs::remove_dir(&volume).unwrap();

@@ -41,7 +41,7 @@ pub(crate) async fn query(http: &Http, assignment: &Assignment, admission: Optio
     results.push(combine(assignment, admission, &source_lists));
 
     PeerReport {
-        peers: results.iter().map(|report| report.peers).max().unwrap_or(Peers::Silent),
+        peers: results.iter().map(|report| report.peers).max().unwrap_or(Peers::NoResponse),
         has_quorum: results.iter().any(|report| report.has_quorum),
     }
 }
@@ -54,7 +54,7 @@ async fn source_member_lists(
     admission: Option<&Admission>,
 ) -> Vec<Vec<PeerMember>> {
     let mut urls: Vec<_> = admission.into_iter().flat_map(urls).cloned().collect();
-    urls.retain(|url| Scheme::of(url) == Scheme::Https && !url.contains(&assignment.peers));
+    urls.retain(|url| Scheme::from_url(url) == Scheme::Https && !url.contains(&assignment.peers));
 
     let http = http.by_url();
     let responses = join_all(urls.into_iter().map(|url| member_list(&http, url, PEERS_TIMEOUT))).await;
@@ -84,18 +84,18 @@ fn hosts(assignment: &Assignment, admission: Option<&Admission>, scheme: Scheme)
     let initial_hosts = admission
         .into_iter()
         .flat_map(urls)
-        .filter(|url| Scheme::of(url) == scheme)
+        .filter(|url| Scheme::from_url(url) == scheme)
         .filter_map(|url| Host::from_url(url));
     let shared_hosts = std::iter::once(&assignment.peer_url)
         .chain(&assignment.second_peer_url)
-        .filter(|url| Scheme::of(url) == scheme)
+        .filter(|url| Scheme::from_url(url) == scheme)
         .map(|url| Host { name: assignment.peers.clone(), port: port(url) });
 
     initial_hosts.chain(shared_hosts).collect()
 }
 
 fn port(url: &str) -> u16 {
-    let default_port = if Scheme::of(url) == Scheme::Https {
+    let default_port = if Scheme::from_url(url) == Scheme::Https {
         PEER_TLS_PORT
     } else {
         PEER_PORT
@@ -106,7 +106,7 @@ fn port(url: &str) -> u16 {
 /// Combines the member lists. One list is enough to prove an earlier start.
 fn combine(assignment: &Assignment, admission: Option<&Admission>, lists: &[Vec<PeerMember>]) -> PeerReport {
     let results = lists.iter().map(|list| state_in_list(assignment, admission, list));
-    PeerReport { peers: results.max().unwrap_or(Peers::Silent), has_quorum: are_quorum(lists) }
+    PeerReport { peers: results.max().unwrap_or(Peers::NoResponse), has_quorum: are_quorum(lists) }
 }
 
 fn state_in_list(assignment: &Assignment, admission: Option<&Admission>, list: &[PeerMember]) -> Peers {
@@ -121,9 +121,9 @@ fn state_in_list(assignment: &Assignment, admission: Option<&Admission>, list: &
         Some(_) if admission.is_some_and(|admission| urls(admission) != listed) => Peers::Otherwise,
         Some(_) => Peers::Unstarted,
         // A process that has not read its log yet lists no members.
-        None if list.is_empty() => Peers::Silent,
+        None if list.is_empty() => Peers::NoResponse,
         // The list is from the old cluster, which this member replaces with restored data.
-        None if assignment.restores.is_some() => Peers::Silent,
+        None if assignment.restores.is_some() => Peers::NoResponse,
         None => Peers::Absent,
     }
 }
@@ -163,7 +163,7 @@ mod tests {
         let state = |entry| {
             state_in_list(&Assignment { restores: Option::clone(&restores), ..assignment() }, None, &[entry])
         };
-        assert_eq!(state(member("demo-b", "b", true)), Peers::Silent);
+        assert_eq!(state(member("demo-b", "b", true)), Peers::NoResponse);
         assert_eq!(state(member("demo-a", "a", true)), Peers::Started);
     }
 
@@ -177,8 +177,8 @@ mod tests {
         let started = with(member("demo-a", "a", true));
         let renamed = with(member("demo-a", "elsewhere", true));
         for (lists, peers, quorum) in [
-            (vec![], Peers::Silent, false),
-            (vec![vec![]], Peers::Silent, false),
+            (vec![], Peers::NoResponse, false),
+            (vec![vec![]], Peers::NoResponse, false),
             (vec![initial_member.clone()], Peers::Unstarted, false),
             (vec![initial_member.clone(), initial_member.clone()], Peers::Unstarted, true),
             (vec![learner.clone(), without.clone()], Peers::Unstarted, true),

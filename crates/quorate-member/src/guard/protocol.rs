@@ -111,7 +111,8 @@ pub struct Assignment {
     /// Whether this is the cluster's only remaining volume. If so, the first start on the volume forces a
     /// single-member cluster.
     #[serde(default)]
-    pub alone: bool,
+    #[serde(rename = "alone")]
+    pub is_sole_volume: bool,
     /// The backup to restore before the member starts as the first member of its cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restores: Option<Source>,
@@ -203,12 +204,14 @@ pub struct GuardReport {
     pub phase: Phase,
     /// The reason why etcd is not running, for display only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub why: Option<String>,
+    #[serde(rename = "why")]
+    pub reason: Option<String>,
     /// What [`Self::why`] is about.
     pub code: ReasonCode,
     /// In [`Phase::Waiting`], the reason why etcd could not start even after a start request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unfit: Option<String>,
+    #[serde(rename = "unfit")]
+    pub start_error: Option<String>,
     /// Whether the guard has evidence that the member has started before.
     pub started: bool,
     /// What the guard finds on its volume.
@@ -220,7 +223,8 @@ pub struct GuardReport {
     pub since: Option<Timestamp>,
     /// The bootstrap settings, once the guard is allowed to start with them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub told: Option<Admission>,
+    #[serde(rename = "told")]
+    pub admission: Option<Admission>,
     /// The snapshots on the member's volume.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub snapshots: Vec<Snapshot>,
@@ -239,14 +243,14 @@ impl GuardReport {
     pub fn new(phase: Phase, started: bool, data: DataReport) -> Self {
         Self {
             phase,
-            why: None,
+            reason: None,
             code: ReasonCode::Other,
-            unfit: None,
+            start_error: None,
             started,
             data,
             space: None,
             since: None,
-            told: None,
+            admission: None,
             snapshots: Vec::new(),
             restored: None,
             resources: ResourceReport::default(),
@@ -283,7 +287,7 @@ impl GuardReport {
 
     /// Returns what keeps etcd from starting, if the planner treats it specially.
     pub fn blocker(&self) -> Option<Blocker> {
-        let reason = self.why.as_ref()?;
+        let reason = self.reason.as_ref()?;
         match self.code {
             ReasonCode::Restoring => Some(Blocker::Restoring),
             ReasonCode::RestoreRefused => Some(Blocker::RestoreRefused(reason.clone())),

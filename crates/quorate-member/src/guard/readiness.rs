@@ -73,7 +73,7 @@ impl Readiness {
                     return true;
                 }
                 EtcdReadiness::No | EtcdReadiness::Learns => pause = LONGEST_POLL_INTERVAL.min(2 * pause),
-                EtcdReadiness::Serves | EtcdReadiness::Silent => {}
+                EtcdReadiness::Serves | EtcdReadiness::NoResponse => {}
             }
             tokio::time::sleep(pause).await;
         }

@@ -81,7 +81,7 @@ impl Guard {
             name: &assignment.name,
             peer_url: own_peer.map_or(&assignment.peer_url, |own| &own.url),
             token: admission.as_ref().map_or("", |admission| &admission.token),
-            folder: &dir,
+            dir: &dir,
         };
 
         let report_progress = |stage, done, total| {
@@ -91,7 +91,7 @@ impl Guard {
         let access = client_access(assignment)?;
         let clients = async { access.with_reports(&former_members(assignment).await) };
         let (mut restored, parent) = origin
-            .restore(&binaries, &seed, source.seen, Box::pin(clients), &report_progress)
+            .restore(&binaries, &seed, source.highest_revision, Box::pin(clients), &report_progress)
             .await?;
 
         restored.notes.extend(Lineage::replacing(selection.replaces));

@@ -120,7 +120,7 @@ fn begin_snapshot(shared: &SharedState, credentials: Credentials, to: Minor) -> 
     let precheck = shared
         .etcd
         .get()
-        .and_then(|etcd| Precheck::of(assignment.version, &assignment.options, etcd, shared.markers.data()));
+        .and_then(|etcd| Precheck::new(assignment.version, &assignment.options, etcd, shared.markers.data()));
 
     shared.snapshots.begin_after(precheck, url.to_owned(), credentials, to);
     StatusCode::ACCEPTED

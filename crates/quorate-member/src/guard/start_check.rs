@@ -36,7 +36,7 @@ pub enum Peers {
     /// The peers have not been queried yet.
     NotAsked,
     /// No peer responded.
-    Silent,
+    NoResponse,
     /// The peers do not list this member.
     Absent,
     /// The member is listed and has never started, but the list differs from its initial cluster.
@@ -67,7 +67,7 @@ pub struct Facts<'a> {
     /// The member's state according to its peers.
     pub peers: Peers,
     /// Whether the first start is allowed, by a start request or because waiting for one timed out.
-    pub word: bool,
+    pub may_start: bool,
 }
 
 /// The guard's next action.
@@ -145,13 +145,13 @@ fn first_start(facts: &Facts<'_>) -> Verdict {
     let Some(cluster_state) = facts.admission else {
         return Verdict::Wait("waiting for the operator to send the initial cluster configuration");
     };
-    if !facts.word {
+    if !facts.may_start {
         return Verdict::Wait("waiting for all members of the initial cluster to have addresses");
     }
 
     match (cluster_state, facts.peers) {
         (_, Peers::NotAsked) => Verdict::Ask,
-        (ClusterState::Existing, Peers::Silent) => {
+        (ClusterState::Existing, Peers::NoResponse) => {
             Verdict::Wait("no member of the existing cluster responds at its peer URL")
         }
         // An initial member is listed from the beginning, and a learner is listed before its guard is told to
@@ -162,9 +162,8 @@ fn first_start(facts: &Facts<'_>) -> Verdict {
             Verdict::Wait("the member list differs from the initial cluster configuration")
         }
         // Initial members start together, so their peers may not be running yet.
-        (ClusterState::New, Peers::Silent | Peers::Otherwise) | (_, Peers::Unstarted | Peers::Started) => {
-            Verdict::Start { first: true }
-        }
+        (ClusterState::New, Peers::NoResponse | Peers::Otherwise)
+        | (_, Peers::Unstarted | Peers::Started) => Verdict::Start { first: true },
     }
 }
 
@@ -188,8 +187,8 @@ mod tests {
             pod_mark: false,
             owner: Owner::Unmarked,
             present: false,
-            peers: Peers::Silent,
-            word: true,
+            peers: Peers::NoResponse,
+            may_start: true,
         };
         change(&mut facts);
         check_start(&facts)
@@ -200,7 +199,7 @@ mod tests {
         let owners = [Owner::Unmarked, mark("demo-a", UID, true), mark("demo-a", UID, false)];
         let peers = [
             Peers::NotAsked,
-            Peers::Silent,
+            Peers::NoResponse,
             Peers::Absent,
             Peers::Otherwise,
             Peers::Unstarted,
@@ -222,7 +221,7 @@ mod tests {
                     owner: owner.clone(),
                     present: bit(2),
                     peers,
-                    word: bit(3),
+                    may_start: bit(3),
                 };
                 let verdict = check_start(&facts);
                 let is_own = facts.told_started || facts.pod_mark || *owner == mark("demo-a", UID, true);
@@ -231,11 +230,11 @@ mod tests {
                 }
                 if !facts.present && (is_own || peers == Peers::Started) {
                     let lost = "the data directory is empty, but the member has started before";
-                    let refused = matches!(&verdict, Verdict::Refuse(why) if why.starts_with(lost));
+                    let refused = matches!(&verdict, Verdict::Refuse(reason) if reason.starts_with(lost));
                     assert!(refused, "{facts:?}: {verdict:?}");
                 }
                 if verdict == (Verdict::Start { first: true }) {
-                    assert!(!facts.present && facts.word && admission.is_some(), "{facts:?}");
+                    assert!(!facts.present && facts.may_start && admission.is_some(), "{facts:?}");
                     assert_ne!(peers, Peers::NotAsked, "{facts:?}");
                 }
             }
@@ -276,7 +275,7 @@ mod tests {
                     (facts.owner, facts.told_started) = (owner.clone(), reported_started);
                     (facts.present, facts.peers) = (true, peers);
                 });
-                let refused = matches!(&verdict, Verdict::Refuse(why) if why.contains(expected));
+                let refused = matches!(&verdict, Verdict::Refuse(reason) if reason.contains(expected));
                 assert!(refused, "{owner:?} {reported_started}: {verdict:?}");
             }
         }
@@ -302,12 +301,12 @@ mod tests {
                 wait("waiting for all members of the initial cluster to have addresses"),
             ),
             (Some(New), true, Peers::NotAsked, Verdict::Ask),
-            (Some(New), true, Peers::Silent, first.clone()),
+            (Some(New), true, Peers::NoResponse, first.clone()),
             (Some(New), true, Peers::Unstarted, first.clone()),
             (Some(New), true, Peers::Otherwise, first.clone()),
             (Some(New), true, Peers::Absent, wait(absent)),
             (Some(Existing), true, Peers::NotAsked, Verdict::Ask),
-            (Some(Existing), true, Peers::Silent, wait(silent)),
+            (Some(Existing), true, Peers::NoResponse, wait(silent)),
             (Some(Existing), true, Peers::Unstarted, first.clone()),
             (
                 Some(Existing),
@@ -318,7 +317,7 @@ mod tests {
             (Some(Existing), true, Peers::Absent, wait(absent)),
         ] {
             let found = verdict(|facts| {
-                (facts.admission, facts.word, facts.peers) = (admission, word, peers);
+                (facts.admission, facts.may_start, facts.peers) = (admission, word, peers);
             });
             assert_eq!(found, expected, "{admission:?} {word} {peers:?}");
         }

@@ -132,7 +132,7 @@ impl SharedState {
             owner: self.markers.owner(),
             present,
             peers,
-            word: current.may_start,
+            may_start: current.may_start,
         })
     }
 
@@ -237,14 +237,14 @@ impl SharedState {
 
         GuardReport {
             phase: current.phase,
-            why: current.reason.clone(),
+            reason: current.reason.clone(),
             code: current.code,
-            unfit: certificate_error,
+            start_error: certificate_error,
             started: has_started,
             data,
             space,
             since: current.since,
-            told: accepted_admission,
+            admission: accepted_admission,
             snapshots: self.snapshots.seen(),
             restored,
             resources,
@@ -375,7 +375,7 @@ mod tests {
             state.accept_start(Start { admission: admission("t") }).unwrap();
             // Unlike a permission, a link to itself stops root too.
             std::os::unix::fs::symlink(broken, dir.path().join(broken)).unwrap();
-            let Verdict::Refuse(error) = state.check_start(Peers::Silent) else {
+            let Verdict::Refuse(error) = state.check_start(Peers::NoResponse) else {
                 panic!("{broken}")
             };
             assert!(error.contains(broken) && error.contains("symbolic links"), "{error}");
@@ -388,7 +388,7 @@ mod tests {
             assert_eq!(report.data, expected);
             assert!(!report.started);
             std::fs::remove_file(dir.path().join(broken)).unwrap();
-            assert_eq!(state.check_start(Peers::Silent), Verdict::Start { first: true });
+            assert_eq!(state.check_start(Peers::NoResponse), Verdict::Start { first: true });
         }
     }
 

@@ -21,7 +21,7 @@ pub(super) fn image_version(etcd: &Path) -> Option<String> {
 /// A cluster whose image has never matched `spec.version` keeps working: its data has the minor version of the
 /// image, and its new members have no data.
 pub(super) fn check(image_version: &str, configured: EtcdVersion, data: &Path) -> Result<(), String> {
-    let is_compatible = Minor::of(image_version)
+    let is_compatible = Minor::from_version(image_version)
         .is_some_and(|minor| minor == configured.minor() || data_minor(data) == Some(minor));
     if is_compatible || !has_log(data) {
         return Ok(());

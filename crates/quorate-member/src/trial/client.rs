@@ -61,7 +61,7 @@ pub(super) async fn until_serving(
         check_alert(alert, "clients")?;
         sleep(POLL_INTERVAL).await;
     }
-    let client = MemberClient::new(endpoint.clone(), http, None).patient();
+    let client = MemberClient::new(endpoint.clone(), http, None).with_long_deadlines();
     while let Err(failure) = send_own_requests(&client).await {
         if failure.is_refusal() {
             let Failure { call, message, .. } = failure;
@@ -88,7 +88,7 @@ async fn send_own_requests(client: &MemberClient) -> Result<(), Failure> {
 }
 
 async fn serves_read(endpoint: &Endpoint, config: &Arc<ClientConfig>) -> bool {
-    let client = MemberClient::new(endpoint.clone(), http_client(config), None).patient();
+    let client = MemberClient::new(endpoint.clone(), http_client(config), None).with_long_deadlines();
     let Ok((cluster, _)) = client.members().await else {
         return false;
     };

@@ -69,7 +69,7 @@ pub(crate) fn prepare(
     // The restart would take effect when the machine returns, possibly together with that of another member.
     if purpose == Purpose::Change
         && let Some(member) = entry.member
-        && let Some(silence) = view.world.silence(member)
+        && let Some(silence) = view.world.unreachable_reason(member)
     {
         return wait(WaitingOn::Member, format!("{cause}; waiting because {silence}"));
     }
@@ -138,12 +138,12 @@ fn drain_clients(view: &View<'_>, member: &Member, operation: Operation, cause: 
         return None;
     }
 
-    let Some(propagated_at) = draining.spread else {
+    let Some(propagated_at) = draining.propagated_at else {
         let reason = format!("{cause}; waiting until clients are no longer routed to it");
         return Some(Decision::wait(WaitingOn::Clients, operation, reason));
     };
 
-    let remaining = view.world.policy.drain.saturating_sub(waited(propagated_at, view.now));
+    let remaining = view.world.policy.drain_period.saturating_sub(waited(propagated_at, view.now));
     if !remaining.is_zero() {
         let reason = format!("{cause}; waiting for its clients to move to other members");
         return Some(wait_for_clients(operation, remaining, reason));
@@ -157,7 +157,7 @@ fn wait_for_clients(operation: Operation, remaining: Duration, reason: String) -
         on: WaitingOn::Clients,
         operation: Some(operation),
         reason,
-        again: remaining.min(RECHECK_INTERVAL),
+        requeue_after: remaining.min(RECHECK_INTERVAL),
     }
 }
 
@@ -288,7 +288,7 @@ fn wait_for_other_members(
         Some((&member.name, waited(back_since(member, counts_only_start)?, view.now)))
     });
     let (name, age) = ages.min_by_key(|(_, age)| *age)?;
-    let remaining = view.world.policy.settle.saturating_sub(age);
+    let remaining = view.world.policy.settle_delay.saturating_sub(age);
     if remaining.is_zero() {
         return None;
     }

@@ -45,7 +45,7 @@ pub(crate) fn unproven(
 
     let period = match next {
         InPlaceChange::MoreResources => Duration::ZERO,
-        InPlaceChange::Metadata => world.policy.settle,
+        InPlaceChange::Metadata => world.policy.settle_delay,
         InPlaceChange::FewerResources => SHORTAGE_DELAY,
     };
     let is_recent = waited(changed_at(member)?, now) < period;

@@ -55,5 +55,5 @@ fn needs_repair(voter: &ListedMember<'_>) -> bool {
 fn catch_up_timeout(view: &View<'_>) -> Duration {
     let sizes = view.voters.iter().filter_map(ListedMember::report).map(|report| report.db_size);
     let bytes = sizes.max().and_then(|size| u64::try_from(size).ok()).unwrap_or_default();
-    view.world.policy.learner + Duration::from_secs(bytes / MIN_TRANSFER_RATE)
+    view.world.policy.learner_timeout + Duration::from_secs(bytes / MIN_TRANSFER_RATE)
 }

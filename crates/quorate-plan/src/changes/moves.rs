@@ -180,7 +180,7 @@ fn reserve(view: &View<'_>, outgoing: Outgoing<'_>, reason: &str) -> Decision {
 
     // `kubectl delete pvc,pod` deletes the Pod a moment after the PVC, and then there is nothing to rescue.
     if let Some(since) = outgoing.member.lost_since
-        && waited(since, view.now) < view.world.policy.certain
+        && waited(since, view.now) < view.world.policy.data_loss_delay
     {
         let reason = format!("{reason}; waiting briefly in case its Pod is deleted too");
         return Decision::wait(WaitingOn::Evidence, operation, reason);
@@ -234,7 +234,7 @@ fn room_on_hosts<'a>(view: &View<'a>, outgoing: Outgoing<'a>) -> Room<'a> {
     let world = view.world;
     let is_reusable = world
         .host_of(outgoing.member)
-        .is_some_and(|host| !host.leaving && host.trouble.is_none());
+        .is_some_and(|host| !host.leaving && host.problem.is_none());
     if is_reusable && outgoing.member.keeps_address {
         return Room::TakenBy(outgoing, "a successor would need its address".into());
     }

@@ -113,7 +113,7 @@ fn members_to_try<'a>(
 }
 
 fn awaits_update(world: &World, member: &Member) -> bool {
-    member.running() && world.silence(member).is_none() && template::next(world, member).is_some()
+    member.running() && world.unreachable_reason(member).is_none() && template::next(world, member).is_some()
 }
 
 /// The restart of an unhealthy member is a repair, so only what would make that restart fail holds it up.

@@ -92,10 +92,10 @@ fn may_join(view: &View<'_>, member: &Member) -> bool {
 
     let is_up_to_date = configuration::is_usable_reservation(world, member) && member.misplaced.is_none();
     // The member has no data yet, so there is no reason to wait for its machine.
-    let is_wanted = !member.replace_requested && world.silence(member).is_none();
+    let is_wanted = !member.replace_requested && world.unreachable_reason(member).is_none();
     // If the platform does not supervise members, the learner timeout counts from the reservation. A member
     // that waited long for etcd to accept it would time out as soon as it is added.
-    let is_fresh = member.supervised || elapsed(member.created, view.now) < world.policy.learner / 2;
+    let is_fresh = member.supervised || elapsed(member.created, view.now) < world.policy.learner_timeout / 2;
     let is_compatible = match outgoing::awaiting_successor(view) {
         Some(_) => is_current_successor(view, member),
         // With an outdated transport, the member might be unable to connect to its peers.
@@ -165,7 +165,7 @@ pub(crate) fn delay(world: &World, member: &Member) -> Option<String> {
     }
 
     match &member.process {
-        Process::Blocked { why: reason, .. } if member.supervised => Some(reason.clone()),
+        Process::Blocked { reason, .. } if member.supervised => Some(reason.clone()),
         _ => None,
     }
 }

@@ -103,7 +103,7 @@ pub(crate) fn lagging(view: &View<'_>) -> Option<String> {
     let (entry, behind) = reports()
         .map(|(entry, report)| (entry, newest.saturating_sub(report.applied_index)))
         .max_by_key(|(_, behind)| *behind)?;
-    if behind <= view.world.policy.catch_up {
+    if behind <= view.world.policy.max_learner_lag {
         return None;
     }
 

@@ -111,7 +111,7 @@ fn unprepared(view: &View<'_>) -> Option<String> {
 
 /// Returns the log lines before the last log line of the member that stopped the update, if it exited.
 pub(crate) fn last_log(view: &View<'_>) -> Option<String> {
-    let Process::Exited { last_words: log_tail, .. } = &blocking_voter(view)?.member?.process else {
+    let Process::Exited { log_tail, .. } = &blocking_voter(view)?.member?.process else {
         return None;
     };
 
@@ -154,7 +154,7 @@ fn blocks_update(view: &View<'_>, entry: &ListedMember<'_>, is_unfinished: bool)
 
     let is_out_for_other_reason = member.replace_requested
         || member.data_loss_evidence().is_some()
-        || world.silence(member).is_some()
+        || world.unreachable_reason(member).is_some()
         || world.findings.defragmenting.as_ref() == Some(&member.name);
     if is_out_for_other_reason {
         return false;

@@ -61,14 +61,14 @@ fn restart_reason(member: &Member) -> String {
         Process::Exited { failures: 0, .. } => {
             format!("starting stopped member {} with its existing data", member.name)
         }
-        Process::Exited { failures, last_words: log_tail, .. } => {
+        Process::Exited { failures, log_tail, .. } => {
             format!(
                 "restarting {} with its existing data: {}",
                 member.name,
                 describe_exit(member, *failures, log_tail)
             )
         }
-        Process::Blocked { why: reason, .. } => {
+        Process::Blocked { reason, .. } => {
             format!("retrying the start of {}, which failed: {reason}", member.name)
         }
         _ => format!("starting {} with its existing data", member.name),
@@ -79,7 +79,7 @@ fn restart_reason(member: &Member) -> String {
 fn step(world: &World, member: &Member) -> Step {
     let name = member.name.clone();
     if member.has_unknown_template && member.is_adopted() && world.platform == PlatformKind::Kubernetes {
-        return Step::Adopt { name, alone: false, transport: member.transport.clone() };
+        return Step::Adopt { name, is_sole_volume: false, transport: member.transport.clone() };
     }
 
     Step::Start { name, check: can_check(world, member) }
@@ -104,7 +104,7 @@ pub(crate) fn is_planned(world: &World, member: &Member) -> bool {
 
     is_normal
         && stall(member).is_none()
-        && world.silence(member).is_none()
+        && world.unreachable_reason(member).is_none()
         && member.data_loss_evidence().is_none()
         && member.data.risk().is_none()
 }
@@ -160,7 +160,7 @@ fn is_due(world: &World, member: &Member, now: Timestamp) -> bool {
 /// never started, and its data is readable.
 pub(crate) fn obstacle(member: &Member) -> Option<String> {
     match &member.process {
-        Process::Blocked { why: reason, .. } if !member.data.is_unreadable() => {
+        Process::Blocked { reason, .. } if !member.data.is_unreadable() => {
             Some(format!("{} {}", member.name, describe_blocked(member, reason)))
         }
         _ => cause(member).map(|cause| format!("{}: {cause}", member.name)),
@@ -208,10 +208,8 @@ pub(crate) fn cause(member: &Member) -> Option<String> {
         Process::Running { .. } => stall(member).map(|stall| format!("it {stall}")),
         Process::NotStarted => None,
         Process::Exited { failures: 0, .. } => Some("etcd was stopped".into()),
-        Process::Exited { failures, last_words: log_tail, .. } => {
-            Some(describe_exit(member, *failures, log_tail))
-        }
-        Process::Blocked { why: reason, .. } => Some(format!("it {}", describe_blocked(member, reason))),
+        Process::Exited { failures, log_tail, .. } => Some(describe_exit(member, *failures, log_tail)),
+        Process::Blocked { reason, .. } => Some(format!("it {}", describe_blocked(member, reason))),
     }
 }
 

@@ -180,7 +180,9 @@ impl MinorChange<'_, '_> {
         }
 
         let recent_failure = states().find_map(|state| match state {
-            SnapshotState::Failed { at, why } if waited(*at, self.view.now) < RETRY_INTERVAL => Some(why),
+            SnapshotState::Failed { at, reason: why } if waited(*at, self.view.now) < RETRY_INTERVAL => {
+                Some(why)
+            }
             _ => None,
         });
         if let Some(reason) = recent_failure {

@@ -31,7 +31,7 @@ pub(crate) fn has_failed(world: &World, member: &Member, now: Timestamp) -> bool
         .drift
         .as_ref()
         .is_some_and(|drift| matches!(drift.cause, DriftCause::StalePod(_)));
-    if has_stale_pod || world.silence(member).is_some() || is_waiting_for_administrator(member) {
+    if has_stale_pod || world.unreachable_reason(member).is_some() || is_waiting_for_administrator(member) {
         return false;
     }
 
@@ -102,7 +102,7 @@ fn could_have_quorum(world: &World, now: Timestamp) -> bool {
     let admitted = || world.members.iter().filter(|member| member.admission.is_some());
     let has_run_long = |member: &&Member| match member.process {
         Process::Running { since } => {
-            world.silence(member).is_none() && elapsed(since, now) >= SLOW_START_TIMEOUT
+            world.unreachable_reason(member).is_none() && elapsed(since, now) >= SLOW_START_TIMEOUT
         }
         _ => false,
     };

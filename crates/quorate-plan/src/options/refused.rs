@@ -8,7 +8,7 @@ pub struct Refused {
     /// The flag names, without leading dashes.
     pub flags: &'static [&'static str],
     /// The explanation, worded to follow a flag name in a sentence.
-    pub why: &'static str,
+    pub reason: &'static str,
 }
 
 /// All flags that are not allowed in `extraArgs`, in addition to [`typed_flags`].
@@ -27,7 +27,7 @@ pub const REFUSED_FLAGS: [Refused; 7] = [
             "proxy",
             "strict-reconfig-check",
         ],
-        why: "is managed by Quorate: it controls which cluster a member belongs to",
+        reason: "is managed by Quorate: it controls which cluster a member belongs to",
     },
     Refused {
         flags: &[
@@ -38,7 +38,7 @@ pub const REFUSED_FLAGS: [Refused; 7] = [
             "listen-metrics-urls",
             "listen-peer-urls",
         ],
-        why: "is managed by Quorate: it controls the URLs that a member listens on and advertises",
+        reason: "is managed by Quorate: it controls the URLs that a member listens on and advertises",
     },
     Refused {
         flags: &[
@@ -65,24 +65,24 @@ pub const REFUSED_FLAGS: [Refused; 7] = [
             "self-signed-cert-validity",
             "trusted-ca-file",
         ],
-        why: "is managed by Quorate: spec.tls controls which certificates members present and require",
+        reason: "is managed by Quorate: spec.tls controls which certificates members present and require",
     },
     Refused {
         flags: &["data-dir", "unsafe-no-fsync", "wal-dir"],
-        why: "is managed by Quorate: it controls where data is stored and whether acknowledged writes are \
+        reason: "is managed by Quorate: it controls where data is stored and whether acknowledged writes are \
               on disk",
     },
     Refused {
         flags: &["config-file"],
-        why: "is not allowed: it makes etcd ignore all other flags, including those that Quorate sets",
+        reason: "is not allowed: it makes etcd ignore all other flags, including those that Quorate sets",
     },
     Refused {
         flags: &["enable-log-rotation", "log-format", "log-outputs", "log-rotation-config-json", "logger"],
-        why: "is managed by Quorate: a member's log is parsed to find out why etcd exited",
+        reason: "is managed by Quorate: a member's log is parsed to find out why etcd exited",
     },
     Refused {
         flags: &["corrupt-check-time", "experimental-corrupt-check-time"],
-        why: "is not allowed: a mismatch found by this check blocks all writes, and etcd 3.5 cannot \
+        reason: "is not allowed: a mismatch found by this check blocks all writes, and etcd 3.5 cannot \
               identify the corrupt member (Quorate compares the members' data itself and reports a mismatch \
               in the Degraded condition)",
     },
@@ -120,7 +120,7 @@ pub fn refused_flag(flag: &str) -> Option<String> {
     }
 
     if let Some(refused) = REFUSED_FLAGS.iter().find(|refused| refused.flags.contains(&flag)) {
-        return Some(format!("--{flag} {}; remove it", refused.why));
+        return Some(format!("--{flag} {}; remove it", refused.reason));
     }
 
     let (_, field) = typed_flags().into_iter().find(|(typed, _)| *typed == flag)?;
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn every_refused_flag_is_named_with_its_reason() {
-        for Refused { flags, why: cause } in REFUSED_FLAGS {
+        for Refused { flags, reason: cause } in REFUSED_FLAGS {
             for flag in flags {
                 assert_eq!(refused_flag(flag), Some(format!("--{flag} {cause}; remove it")));
                 let (verdict, reason) = cause.split_once(": ").unwrap();

@@ -155,7 +155,7 @@ fn has_too_few_volumes(world: &World, now: Timestamp) -> bool {
     }
 
     with_data.iter().all(|member| {
-        matches!(member.process, Process::Running { since } if elapsed(since, now) >= world.policy.bootstrap)
+        matches!(member.process, Process::Running { since } if elapsed(since, now) >= world.policy.bootstrap_timeout)
     })
 }
 
@@ -220,7 +220,7 @@ fn adopt(world: &World) -> Decision {
         .iter()
         .map(|name| Step::Adopt {
             name: name.clone(),
-            alone: is_sole_volume,
+            is_sole_volume,
             transport: tls_migration::returning(world, name),
         })
         .collect();

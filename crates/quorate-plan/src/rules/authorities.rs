@@ -192,7 +192,7 @@ fn retire(view: &View<'_>, side: Side, change: &CaChange) -> Option<Decision> {
 fn step_start(change: &CaChange, certificates: &Certificates) -> Timestamp {
     change
         .since
-        .or_else(|| certificates.leaves.iter().map(|leaf| leaf.since).max())
+        .or_else(|| certificates.leaf_certificates.iter().map(|leaf| leaf.since).max())
         .or_else(|| Some(certificates.authorities.last()?.since))
         .unwrap_or_default()
 }
@@ -262,12 +262,16 @@ fn has_open_request(world: &World, newest: &Authority, now: Timestamp) -> bool {
 /// Returns a holder whose certificate is missing or comes from an old CA.
 fn pending_holder(view: &View<'_>, side: Side, change: &CaChange) -> Option<String> {
     let certificates = view.world.certificates.get(side);
-    if let Some(leaf) = certificates.leaves.iter().find(|leaf| change.retiring.contains(&leaf.issuer)) {
+    if let Some(leaf) = certificates
+        .leaf_certificates
+        .iter()
+        .find(|leaf| change.retiring.contains(&leaf.issuer))
+    {
         return Some(leaf.holder.clone());
     }
 
     tls_members(view, side)
-        .find(|member| !certificates.leaves.iter().any(|leaf| leaf.holder == member.name.0))
+        .find(|member| !certificates.leaf_certificates.iter().any(|leaf| leaf.holder == member.name.0))
         .map(|member| member.name.0.clone())
 }
 
@@ -307,9 +311,9 @@ pub(crate) fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
             return Some(Rotation { step: "Trust", message });
         }
 
-        let total = certificates.leaves.len();
+        let total = certificates.leaf_certificates.len();
         let reissued = certificates
-            .leaves
+            .leaf_certificates
             .iter()
             .filter(|leaf| !retiring.contains(&leaf.issuer))
             .count();
@@ -362,6 +366,6 @@ fn step(step: Step, reason: String) -> Decision {
     Decision::act(operation(), vec![step], reason)
 }
 
-fn waiting(reason: String, again: Duration) -> Decision {
-    Decision::Wait { on: WaitingOn::Certificates, operation: Some(operation()), reason, again }
+fn waiting(reason: String, requeue_after: Duration) -> Decision {
+    Decision::Wait { on: WaitingOn::Certificates, operation: Some(operation()), reason, requeue_after }
 }

@@ -330,7 +330,7 @@ fn handle_timeout(world: &World, now: Timestamp) -> Option<Decision> {
     // The timeout counts from the last start, so a member that its environment keeps from starting does not
     // fail the attempt.
     let elections = timing::elections(world.members.iter().map(|member| &member.options));
-    let limit = world.policy.bootstrap.max(elections);
+    let limit = world.policy.bootstrap_timeout.max(elections);
     if elapsed(all_running_since(world)?, now) < limit {
         return None;
     }
@@ -340,7 +340,7 @@ fn handle_timeout(world: &World, now: Timestamp) -> Option<Decision> {
             on: WaitingOn::Evidence,
             operation: Some(operation()),
             reason,
-            again: UNREACHABLE_INTERVAL,
+            requeue_after: UNREACHABLE_INTERVAL,
         });
     }
 
@@ -377,7 +377,7 @@ fn unreachable_reason(world: &World) -> Option<String> {
 
     let unresponsive = world.members.iter().filter(|member| member.report.is_none());
     let names: Vec<_> = unresponsive.map(|member| member.name.0.as_str()).collect();
-    let reason = world.silent.values().find_map(|silence| match silence {
+    let reason = world.unresponsive.values().find_map(|silence| match silence {
         ProbeError::Unheard(reason) => Some(format!(" ({reason})")),
         ProbeError::NoLeader => None,
     });
@@ -393,7 +393,7 @@ fn unreachable_reason(world: &World) -> Option<String> {
 fn is_known_to_fail(world: &World, member: &Member) -> bool {
     !member.supervised
         || member.report.as_ref().is_some_and(|report| !report.ready)
-        || world.silent.get(&member.name) == Some(&ProbeError::NoLeader)
+        || world.unresponsive.get(&member.name) == Some(&ProbeError::NoLeader)
 }
 
 fn discard_all(world: &World, reason: String) -> Decision {

@@ -23,7 +23,12 @@ pub(crate) fn wait_to_begin(world: &World, _: Timestamp) -> Option<Decision> {
 
     let causes = Vec::from_iter(world.desired.not_applied());
     let reason = format!("the migration has not started: {}", causes.join("; "));
-    Some(Decision::Wait { on: WaitingOn::Administrator, operation: None, reason, again: world.policy.rest })
+    Some(Decision::Wait {
+        on: WaitingOn::Administrator,
+        operation: None,
+        reason,
+        requeue_after: world.policy.resync_interval,
+    })
 }
 
 /// Takes no further action once a migration has been abandoned.
@@ -46,7 +51,7 @@ pub(crate) fn abandoned(world: &World, _: Timestamp) -> Option<Decision> {
         on: WaitingOn::Administrator,
         operation: None,
         reason,
-        again: world.policy.longest_rest,
+        requeue_after: world.policy.max_resync_interval,
     })
 }
 
@@ -117,7 +122,7 @@ pub(crate) fn retire(view: &View<'_>) -> Option<Decision> {
         return Some(Decision::act(operation(), steps, reason));
     };
 
-    if waited(join.since, view.now) < world.policy.settle {
+    if waited(join.since, view.now) < world.policy.settle_delay {
         let reason = "waiting for clients to leave the source members";
         return Some(Decision::wait(WaitingOn::Clients, operation(), reason));
     }

@@ -155,7 +155,7 @@ fn promotion_delay(view: &View<'_>, entry: &ListedMember<'_>, member: &Member) -
     }
 
     let behind = newest.saturating_sub(report.applied_index);
-    if behind > view.world.policy.catch_up {
+    if behind > view.world.policy.max_learner_lag {
         return Some(format!("waiting for {} to catch up: {behind} of {newest} entries behind", member.name));
     }
 

@@ -110,7 +110,8 @@ fn is_stranded(view: &View<'_>, voter: &Outgoing<'_>) -> bool {
         }
     }
 
-    let is_evicted = matches!(member.process, Process::Blocked { .. }) && world.silence(member).is_none();
+    let is_evicted =
+        matches!(member.process, Process::Blocked { .. }) && world.unreachable_reason(member).is_none();
     if is_evicted && outgoing::is_on_drained_node(world, member) {
         return true;
     }

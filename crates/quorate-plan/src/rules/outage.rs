@@ -19,7 +19,7 @@ use crate::{
 
 /// Waits for quorum, with a reason that explains the outage.
 pub(crate) fn wait_for_quorum(world: &World, _: Timestamp) -> Option<Decision> {
-    let Membership::Unknown { why: reason, hearsay: unconfirmed_members } = &world.membership else {
+    let Membership::Unknown { reason, unconfirmed_members } = &world.membership else {
         return None;
     };
 
@@ -51,7 +51,7 @@ pub(crate) fn kind(world: &World, voters: &Voters<'_>) -> Outage {
     let silent = voters
         .unobserved
         .iter()
-        .filter(|member| world.silence(member).is_some())
+        .filter(|member| world.unreachable_reason(member).is_some())
         .count();
 
     // If no voter can be observed, it is more likely the observer that is cut off.
@@ -213,7 +213,10 @@ fn stopped_voters(world: &World, voters: &Voters<'_>) -> String {
 
 /// Names the voters that do not respond although their machines are not known to be silent.
 fn unreachable_voters(world: &World, voters: &Voters<'_>) -> String {
-    let others = voters.unobserved.iter().filter(|member| world.silence(member).is_none());
+    let others = voters
+        .unobserved
+        .iter()
+        .filter(|member| world.unreachable_reason(member).is_none());
     let names: Vec<_> = others.map(|member| member.name.0.as_str()).collect();
     if names.is_empty() {
         String::new()
@@ -227,7 +230,7 @@ fn silent_machines(world: &World, voters: &Voters<'_>) -> String {
     let silent: Vec<_> = voters
         .unobserved
         .iter()
-        .filter(|member| world.silence(member).is_some())
+        .filter(|member| world.unreachable_reason(member).is_some())
         .collect();
     let machines: BTreeSet<_> = silent.iter().map(|member| member.node.as_str()).collect();
     let machines = Vec::from_iter(machines);

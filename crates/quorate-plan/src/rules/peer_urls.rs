@@ -24,11 +24,11 @@ pub(crate) fn follow_address(view: &View<'_>) -> Option<Decision> {
 fn update_address(world: &World, entry: &ListedMember<'_>) -> Option<Decision> {
     let member = entry.member?;
     let host = world.host_of(member)?;
-    if member.is_at(&entry.listed.peer_urls) || host.trouble.is_some() {
+    if member.is_at(&entry.listed.peer_urls) || host.problem.is_some() {
         return None;
     }
 
-    let scheme = Scheme::of(entry.listed.peer_urls.first()?);
+    let scheme = Scheme::from_url(entry.listed.peer_urls.first()?);
     let peer_url = member.peer_url_under(scheme)?.to_owned();
 
     let reason = format!(
@@ -93,5 +93,5 @@ pub(crate) fn unfinished(world: &World) -> Option<String> {
 }
 
 fn have_scheme(urls: &[String], scheme: Scheme) -> bool {
-    urls.iter().all(|url| Scheme::of(url) == scheme)
+    urls.iter().all(|url| Scheme::from_url(url) == scheme)
 }

@@ -84,7 +84,9 @@ fn needs_other_configuration(world: &World, member: &Member) -> bool {
 
 /// Returns whether the platform can recreate a member, and the member could then start.
 fn is_intact(world: &World, member: &Member) -> bool {
-    world.silence(member).is_none() && member.admission.is_some() && member.data_loss_evidence().is_none()
+    world.unreachable_reason(member).is_none()
+        && member.admission.is_some()
+        && member.data_loss_evidence().is_none()
 }
 
 /// Returns whether a stopped member is expected to serve again with its current template.

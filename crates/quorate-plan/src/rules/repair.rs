@@ -25,7 +25,7 @@ pub(crate) fn replace_lost(view: &View<'_>) -> Option<Decision> {
     let reason = format!("replacing {}: {evidence}", entry.label());
 
     let since = entry.member.and_then(|member| member.lost_since);
-    if since.is_some_and(|since| waited(since, view.now) < view.world.policy.certain) {
+    if since.is_some_and(|since| waited(since, view.now) < view.world.policy.data_loss_delay) {
         let member = entry.member.map(|member| member.name.clone());
         return Some(Decision::wait(
             WaitingOn::Evidence,

@@ -133,11 +133,11 @@ pub(crate) fn wait(view: &View<'_>, decision: &Decision) -> Option<Decision> {
     match decision {
         Decision::Settled => Some(restore),
         // The other operation stays, because it decides which members remain drained.
-        Decision::Wait { on, operation: other, reason, again } => Some(Decision::Wait {
+        Decision::Wait { on, operation: other, reason, requeue_after } => Some(Decision::Wait {
             on: *on,
             operation: other.clone().or_else(|| Some(operation())),
             reason: format!("{reason}; {}", restore.reason()),
-            again: RECHECK_INTERVAL.min(*again),
+            requeue_after: RECHECK_INTERVAL.min(*requeue_after),
         }),
         Decision::Act { .. } => None,
     }

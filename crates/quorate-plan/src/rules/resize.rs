@@ -230,7 +230,7 @@ fn deletion_reason(world: &World, member: &Member) -> String {
         return format!("deleting {}: etcd confirmed that it is no longer a member", member.name);
     }
 
-    let reason = if world.silence(member).is_some() {
+    let reason = if world.unreachable_reason(member).is_some() {
         &format!("{} does not respond", member.node)
     } else if let Some(difference) = &member.misplaced {
         difference.as_str()

@@ -33,7 +33,7 @@ pub(crate) fn update_unhealthy(view: &View<'_>) -> Option<Decision> {
 fn is_running_but_unhealthy(world: &World, entry: &ListedMember<'_>) -> bool {
     let is_running = entry
         .member
-        .is_some_and(|member| member.running() && world.silence(member).is_none());
+        .is_some_and(|member| member.running() && world.unreachable_reason(member).is_none());
     is_running && !entry.is_healthy(world)
 }
 

@@ -13,7 +13,7 @@ pub struct Rule {
     /// The phase that the rule belongs to.
     pub phase: Phase,
     /// The rationale for the rule or for its position, in etcd and Kubernetes terms.
-    pub why: &'static str,
+    pub reason: &'static str,
     pub(super) decide: Decide,
 }
 

@@ -34,7 +34,7 @@ pub(crate) fn decide(world: &World, now: Timestamp) -> Option<Decision> {
             on: WaitingOn::Administrator,
             operation: None,
             reason,
-            again: world.policy.longest_rest,
+            requeue_after: world.policy.max_resync_interval,
         });
     }
 

@@ -393,7 +393,7 @@ fn describe_alarms(view: &View<'_>, decision: &Decision) -> Option<String> {
 fn health_problem(view: &View<'_>, now: Timestamp) -> Option<(Reason, String)> {
     let problems = member_problems(view, now);
 
-    let mut host_problems: Vec<_> = view.world.hosts.iter().filter_map(|host| host.trouble.clone()).collect();
+    let mut host_problems: Vec<_> = view.world.hosts.iter().filter_map(|host| host.problem.clone()).collect();
     if !host_problems.is_empty() {
         // The problem of a member may quote that of its host.
         host_problems.retain(|host| !problems.iter().any(|member| member.contains(host)));
@@ -529,7 +529,13 @@ fn tls_sides(world: &World) -> impl Iterator<Item = Side> {
 
 fn certificate_problem(world: &World, now: Timestamp) -> Option<(Reason, String)> {
     for side in tls_sides(world) {
-        if let Some(leaf) = world.certificates.get(side).leaves.iter().find(|leaf| leaf.until <= now) {
+        if let Some(leaf) = world
+            .certificates
+            .get(side)
+            .leaf_certificates
+            .iter()
+            .find(|leaf| leaf.until <= now)
+        {
             let message =
                 format!("the {side} certificate of {} expired at {}", leaf.holder, format_time(leaf.until));
             return Some((Reason::Expired, message));
@@ -545,7 +551,7 @@ fn certificate_problem(world: &World, now: Timestamp) -> Option<(Reason, String)
         return Some((Reason::ClocksDiffer, message));
     }
 
-    let message = tls_sides(world).find_map(|side| world.certificates.get(side).shortcoming.clone())?;
+    let message = tls_sides(world).find_map(|side| world.certificates.get(side).defect.clone())?;
     // Only Kubernetes takes certificates from elsewhere, and only a machine reports its renewals here.
     let reason = if world.platform == PlatformKind::Kubernetes {
         Reason::ServersOnly
@@ -558,7 +564,7 @@ fn certificate_problem(world: &World, now: Timestamp) -> Option<(Reason, String)
 /// Names a certificate, or else a CA, that is not valid yet, and returns when it becomes valid.
 fn not_yet_valid(world: &World, now: Timestamp) -> Option<(String, Timestamp)> {
     for side in tls_sides(world) {
-        for leaf in &world.certificates.get(side).leaves {
+        for leaf in &world.certificates.get(side).leaf_certificates {
             if let Some(valid_from) = awaited(leaf.since, now) {
                 return Some((format!("the {side} certificate of {}", leaf.holder), valid_from));
             }
@@ -641,7 +647,7 @@ fn quorum_lost(view: &View<'_>, is_confirmed: bool) -> Fact {
         };
     }
 
-    let Membership::Unknown { why: reason, hearsay: unconfirmed_members } = &world.membership else {
+    let Membership::Unknown { reason, unconfirmed_members } = &world.membership else {
         return Fact::new(QuorumLost, false, Reason::QuorumServes, "a quorum confirms the member list");
     };
     let message = outage::explain(world, reason, unconfirmed_members);

@@ -20,7 +20,7 @@ pub struct LossesStatus {
 
 impl LossesStatus {
     pub(super) fn from_world(world: &World) -> Option<Self> {
-        let Membership::Unknown { hearsay: unconfirmed_members, .. } = &world.membership else {
+        let Membership::Unknown { unconfirmed_members, .. } = &world.membership else {
             return None;
         };
         let outage = outage::kind(world, &outage::voters(world, unconfirmed_members));

@@ -113,7 +113,9 @@ fn has_auth(world: &World) -> bool {
 /// Returns the versions that the members report, or the configured versions if no member reports one.
 fn running_versions(world: &World) -> Vec<EtcdVersion> {
     let own_reports = world.members.iter().map(|member| &member.report);
-    let reports = own_reports.chain(world.old.iter().map(|member| &member.report)).flatten();
+    let reports = own_reports
+        .chain(world.source_members.iter().map(|member| &member.report))
+        .flatten();
     let reported: Vec<_> = reports.filter_map(|report| advisories::release(&report.version)).collect();
     if !reported.is_empty() {
         return reported;

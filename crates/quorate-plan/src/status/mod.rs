@@ -280,7 +280,7 @@ pub fn describe(
     now: Timestamp,
 ) -> ClusterStatus {
     let is_confirmed = matches!(world.membership, Membership::Known(_));
-    let (Membership::Known(list) | Membership::Unknown { hearsay: list, .. }) = &world.membership;
+    let (Membership::Known(list) | Membership::Unknown { unconfirmed_members: list, .. }) = &world.membership;
     let view = View::new(world, list, now);
     let mut status = without_conditions(&view, decision, generation, previous);
 

@@ -16,17 +16,17 @@ pub fn delay(old: &ClusterStatus, new: &ClusterStatus, policy: &Policy) -> Durat
     let old = without_sizes(old);
     let new = without_sizes(new);
     if old == new {
-        return policy.sizes;
+        return policy.size_update_interval;
     }
 
     let old = without_explanations(old);
     let new = without_explanations(new);
     if old == new {
-        return policy.words;
+        return policy.message_update_interval;
     }
 
     if without_members(old) == without_members(new) {
-        policy.members
+        policy.member_update_interval
     } else {
         Duration::ZERO
     }
@@ -109,14 +109,17 @@ mod tests {
             change(&mut new);
             delay(&status(), &new, &policy)
         };
-        assert_eq!(due(&|new| new.members[0].raft_index = Some(7)), policy.sizes);
-        assert_eq!(due(&|new| new.db = "20.00 KiB".into()), policy.sizes);
-        assert_eq!(due(&|new| new.conditions[0].message = "2 of 3".into()), policy.words);
-        assert_eq!(due(&|new| new.decision = Some(Default::default())), policy.words);
+        assert_eq!(due(&|new| new.members[0].raft_index = Some(7)), policy.size_update_interval);
+        assert_eq!(due(&|new| new.db = "20.00 KiB".into()), policy.size_update_interval);
+        assert_eq!(due(&|new| new.conditions[0].message = "2 of 3".into()), policy.message_update_interval);
+        assert_eq!(due(&|new| new.decision = Some(Default::default())), policy.message_update_interval);
         assert_eq!(due(&|new| new.losses = Some(Default::default())), Duration::ZERO);
-        assert_eq!(due(&|new| new.members[0].ready = true), policy.members);
-        assert_eq!(due(&|new| new.ready = "2/3".into()), policy.members);
-        assert_eq!(due(&|new| new.certificates = Some(CertificatesStatus::default())), policy.members);
+        assert_eq!(due(&|new| new.members[0].ready = true), policy.member_update_interval);
+        assert_eq!(due(&|new| new.ready = "2/3".into()), policy.member_update_interval);
+        assert_eq!(
+            due(&|new| new.certificates = Some(CertificatesStatus::default())),
+            policy.member_update_interval
+        );
         assert_eq!(due(&|new| new.conditions[0].status = "False".into()), Duration::ZERO);
         assert_eq!(due(&|new| new.observed_generation = Some(2)), Duration::ZERO);
     }

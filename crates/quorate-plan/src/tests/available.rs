@@ -20,7 +20,7 @@ fn edited() -> World {
 
 /// Drains a member, whose Pod has yet to leave the Service.
 fn just_drained(member: &mut Member) {
-    member.draining = Some(Draining { since: ago(0), spread: None });
+    member.draining = Some(Draining { since: ago(0), propagated_at: None });
 }
 
 /// Makes a member's Pod unready, too recently for it to count as closed.

@@ -186,7 +186,7 @@ fn a_new_cluster_is_not_degraded_while_its_volumes_are_attached() {
             for member in &mut world.members {
                 member.created = ago(seconds);
                 member.process =
-                    Process::Blocked { why: "its Pod is being created".into(), at: ago(seconds) };
+                    Process::Blocked { reason: "its Pod is being created".into(), at: ago(seconds) };
             }
         });
 
@@ -199,12 +199,12 @@ fn a_forming_cluster_names_the_member_that_the_others_wait_for() {
     for pending in 0..3 {
         let world = reserved_members(3, 3).with(|world| {
             for (index, member) in world.members.iter_mut().enumerate() {
-                let (why, blocker) = if index == pending {
+                let (reason, blocker) = if index == pending {
                     ("no node has room", Blocker::Unschedulable)
                 } else {
                     ("it waits for DNS", Blocker::Peers)
                 };
-                member.process = Process::Blocked { why: why.into(), at: ago(40) };
+                member.process = Process::Blocked { reason: reason.into(), at: ago(40) };
                 member.blocker = Some(blocker);
                 member.supervised = true;
             }

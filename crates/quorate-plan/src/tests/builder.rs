@@ -60,7 +60,7 @@ impl World {
     }
 
     pub fn exited(self, serial: u64, failures: u32, seconds: i64, log_tail: &str) -> Self {
-        let process = Process::Exited { at: ago(seconds), failures, last_words: log_tail.into() };
+        let process = Process::Exited { at: ago(seconds), failures, log_tail: log_tail.into() };
         self.change(serial, |member| {
             member.process = process;
             member.report = None;
@@ -87,7 +87,7 @@ impl World {
     pub fn list(&mut self) -> &mut Vec<Listed> {
         match &mut self.membership {
             Membership::Known(list) => list,
-            Membership::Unknown { hearsay: unconfirmed_members, .. } => unconfirmed_members,
+            Membership::Unknown { unconfirmed_members, .. } => unconfirmed_members,
         }
     }
 
@@ -100,7 +100,7 @@ impl World {
         self.with(|world| {
             let unconfirmed_members = std::mem::take(world.list());
             world.membership =
-                Membership::Unknown { why: "request timed out".into(), hearsay: unconfirmed_members };
+                Membership::Unknown { reason: "request timed out".into(), unconfirmed_members };
             for member in &mut world.members {
                 member.report = None;
             }
@@ -124,7 +124,7 @@ impl World {
     /// Sets the desired size to five, and makes the fourth member's Pod unschedulable.
     pub(crate) fn unplaced(self) -> Self {
         self.with(|world| {
-            let process = Process::Blocked { why: "no node fits".into(), at: ago(10) };
+            let process = Process::Blocked { reason: "no node fits".into(), at: ago(10) };
             world.members.push(Member { supervised: true, process, ..reserved_member(4) });
             (world.desired.size, world.record.serial) = (none(5).desired.size, 4);
         })
@@ -135,7 +135,7 @@ impl World {
         self.with(|world| {
             world.record.serial += 1;
             let created = ago(100);
-            let blocked = obstacle.map(|why| Process::Blocked { why: why.into(), at: created });
+            let blocked = obstacle.map(|reason| Process::Blocked { reason: reason.into(), at: created });
             let process = blocked.unwrap_or(Process::NotStarted);
             let reserved = reserved_member(world.record.serial);
             world.members.push(Member { supervised: true, process, created, ..reserved });

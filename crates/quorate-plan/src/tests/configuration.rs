@@ -251,7 +251,7 @@ fn only_a_requested_move_retries_a_pod_that_found_no_node_beside_its_volume() {
         member.drift = None;
         member.supervised = true;
         member.blocker = Some(Blocker::Unschedulable);
-        member.process = Process::Blocked { why: "no node fits".into(), at: ago(601) };
+        member.process = Process::Blocked { reason: "no node fits".into(), at: ago(601) };
     });
     let pending = reviewed(pending, PASSES);
     let returned = World { configurations: pending.configurations.clone(), ..before };

@@ -27,7 +27,7 @@ fn a_member_that_exited_is_restarted_with_its_data() {
 #[test]
 fn a_member_that_cannot_start_does_not_block_the_others() {
     // Execution stops at the first failed step, so the start that is likely to fail comes last.
-    let blocked = |seconds| Process::Blocked { why: "its port is taken".into(), at: ago(seconds) };
+    let blocked = |seconds| Process::Blocked { reason: "its port is taken".into(), at: ago(seconds) };
     let world = cluster(5, 5).dead(4).change(1, |member| member.process = blocked(5));
     check([
         ("blocked last", world.clone(), "Start 4, Start 1"),

@@ -48,7 +48,7 @@ fn scaling_in_selects_the_member_to_remove() {
         (
             "told, and clients are still sent to it",
             cluster(5, 3)
-                .change(2, |member| member.draining = Some(Draining { since: ago(60), spread: None })),
+                .change(2, |member| member.draining = Some(Draining { since: ago(60), propagated_at: None })),
             "wait",
         ),
         (

@@ -29,7 +29,7 @@ fn leaving(world: World, serial: u64) -> World {
 }
 
 fn silent(world: World, host: usize) -> World {
-    world.with(|world| world.hosts[host - 1].trouble = Some("its agent does not answer".into()))
+    world.with(|world| world.hosts[host - 1].problem = Some("its agent does not answer".into()))
 }
 
 #[test]

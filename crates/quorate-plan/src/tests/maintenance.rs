@@ -192,7 +192,7 @@ fn only_a_quorum_outvotes_a_member() {
 fn a_member_that_does_not_start_on_its_data_is_outvoted_by_all_others() {
     let found = |voters: u64, outcome| {
         let log_tail = "checkInitialHashKV failed: 3 found data inconsistency with peers".to_owned();
-        let process = Process::Exited { at: ago(0), failures: 3, last_words: log_tail };
+        let process = Process::Exited { at: ago(0), failures: 3, log_tail };
         sized(1, 1).dead(3).change(3, |member| member.process = process).with(|world| {
             world.divergence = compared(outcome);
             world.divergence.as_mut().unwrap().voters = (1..=voters).map(MemberId).collect();

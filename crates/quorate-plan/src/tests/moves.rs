@@ -30,7 +30,7 @@ fn cordoned(world: World, node: usize) -> World {
 }
 
 fn pending(member: &mut Member) {
-    member.process = Process::Blocked { why: "its Pod cannot be scheduled".into(), at: ago(5) };
+    member.process = Process::Blocked { reason: "its Pod cannot be scheduled".into(), at: ago(5) };
     (member.report, member.supervised) = (None, true);
 }
 
@@ -111,7 +111,7 @@ fn the_old_voter_is_removed_first_only_if_that_makes_room() {
         ("a spare host in the wrong zone", hosts("abca"), "Drain 2"),
         (
             "a silent spare host",
-            hosts("abcb").with(|world| world.hosts[3].trouble = Some("silent".into())),
+            hosts("abcb").with(|world| world.hosts[3].problem = Some("silent".into())),
             "wait",
         ),
         ("its own host is being removed", cordoned(hosts("abc"), 2), "wait"),
@@ -136,7 +136,7 @@ fn a_member_moves_off_a_drained_node() {
             |world: World, n: &u64| world.change(*n, |member| member.restart_requested = Some(ago(1)));
         serials.iter().fold(drained(cluster(3, 3).successor(Some("no node"))), restart)
     };
-    let off = |world: World| world.with(|world| world.hosts[1].trouble = Some("silent".into()));
+    let off = |world: World| world.with(|world| world.hosts[1].problem = Some("silent".into()));
     check([
         ("a successor", drained(cluster(3, 3)), "Reserve 4"),
         ("it joins", drained(cluster(3, 3).successor(None)), "AddLearner 4"),

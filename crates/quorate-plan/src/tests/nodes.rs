@@ -19,7 +19,7 @@ fn on_nodes(world: World, zones: &str) -> World {
 /// Makes the platform report the machine of a member as silent. The member itself still responds.
 fn silent(world: World, serial: u64) -> World {
     world.with(|world| {
-        world.hosts[serial as usize - 1].trouble = Some(format!("host{serial} is silent; run `x`"));
+        world.hosts[serial as usize - 1].problem = Some(format!("host{serial} is silent; run `x`"));
     })
 }
 
@@ -92,7 +92,8 @@ fn a_silent_majority_is_a_lost_quorum_on_every_platform() {
 #[test]
 fn an_operator_that_reaches_no_member_does_not_claim_an_outage() {
     let world = (1..=3).fold(on_nodes(cluster(3, 3), "abc"), unresponsive).with(|world| {
-        world.membership = Membership::Unknown { why: "no member responds".into(), hearsay: Vec::new() };
+        world.membership =
+            Membership::Unknown { reason: "no member responds".into(), unconfirmed_members: Vec::new() };
     });
     let all_silent = (1..=3).fold(world.clone(), silent);
     for world in [world, all_silent] {
@@ -140,7 +141,7 @@ fn a_new_member_is_not_waited_for_if_it_cannot_start() {
     let learner = || on_nodes(cluster(3, 5).learner(4, true), "abca");
     let volume_gone = |world: World| {
         world.change(4, |member| {
-            member.process = Process::Blocked { why: "its volume is gone".into(), at: ago(1) };
+            member.process = Process::Blocked { reason: "its volume is gone".into(), at: ago(1) };
             (member.misplaced, member.report, member.data.started) =
                 (Some("its volume is gone".into()), None, false);
         })
@@ -157,7 +158,7 @@ fn a_new_member_is_not_waited_for_if_it_cannot_start() {
         ("an agent missed one response", off(supervised(cluster(3, 5).learner(4, true), "abca"), 4), "wait"),
     ]);
     let late = reserved()
-        .change(4, |member| member.process = Process::Blocked { why: "no node fits".into(), at: ago(60) });
+        .change(4, |member| member.process = Process::Blocked { reason: "no node fits".into(), at: ago(60) });
     late.waits_for(&format!("run `quorate replace {}`", name(4)));
 }
 

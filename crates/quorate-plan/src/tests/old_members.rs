@@ -15,7 +15,7 @@ use crate::{
 fn joined(old: u64, new: u64, phase: JoinPhase, request: Option<JoinRequest>) -> World {
     cluster(old + new, 3).with(|world| {
         let responses = world.members.drain(..old as usize);
-        world.old = responses
+        world.source_members = responses
             .map(|member| OldMember {
                 client_url: member.client_url,
                 report: member.report,
@@ -31,7 +31,7 @@ fn joined(old: u64, new: u64, phase: JoinPhase, request: Option<JoinRequest>) ->
             cluster_id: CLUSTER,
             phase,
             since: ago(10),
-            endpoints: world.old.iter().map(|member| member.client_url.clone()).collect(),
+            endpoints: world.source_members.iter().map(|member| member.client_url.clone()).collect(),
             version: world.desired.version,
             tls: Sides::default(),
             authorities: [].into(),
@@ -41,7 +41,7 @@ fn joined(old: u64, new: u64, phase: JoinPhase, request: Option<JoinRequest>) ->
 }
 
 fn source_member_down(world: World, old: usize) -> World {
-    world.with(|world| world.old[old - 1].report = None)
+    world.with(|world| world.source_members[old - 1].report = None)
 }
 
 #[test]

@@ -85,7 +85,7 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     ("wait-for-unhealthy", silent),
     ("wait-for-old", |w, _| {
         let w = migrating(resized(w, 7), JoinPhase::Joining, JoinRequest::Finish);
-        w.with(|w| w.old[0].report = None)
+        w.with(|w| w.source_members[0].report = None)
     }),
     ("scale-out", |w, _| resized(w, 7)),
     ("replace-healthy", |w, n| w.change(n, |member| member.replace_requested = true)),
@@ -114,7 +114,7 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     ("replace-storage", misplaced),
     ("defragment", fragmented),
     ("wait-for-successor", |w, n| {
-        let process = Process::Blocked { why: "no node fits".into(), at: ago(100) };
+        let process = Process::Blocked { reason: "no node fits".into(), at: ago(100) };
         let successor = Member { supervised: true, process, ..reserved_member(10) };
         misplaced(w, n).with(|w| {
             w.members.retain(|member| member.name != successor.name);
@@ -188,11 +188,11 @@ fn fragmented(world: World, serial: u64) -> World {
 /// Adds a migration with one source member.
 fn migrating(world: World, phase: JoinPhase, request: JoinRequest) -> World {
     world.with(|world| {
-        if world.old.is_empty() {
+        if world.source_members.is_empty() {
             world.list().push(Listed { name: "old".into(), ..listed(9) });
         }
         let report = Some(report(9, Some(1)));
-        world.old = vec![OldMember { client_url: String::new(), report, misses_learner: false }];
+        world.source_members = vec![OldMember { client_url: String::new(), report, misses_learner: false }];
         world.desired.join_request = Some(request);
         world.record.join = Some(Box::new(Join {
             cluster_id: CLUSTER,
@@ -275,7 +275,7 @@ fn the_earlier_of_two_competing_rules_wins() {
             let mut expected = expected.clone();
             crate::advice::add(&world, confirmed_view(&world, second(NOW)).as_ref(), &mut expected);
             assert_eq!(world.decide(), expected, "{won} won over {first}, in the situations of {a} and {b}");
-            competed.extend(rivals.into_iter().map(|(rival, _)| (first, rival)));
+            competed.extend(rivals.into_iter().map(|(competitor, _)| (first, competitor)));
         }
     }
     let neighbors = PRECEDENCE.windows(2).map(|pair| (pair[0].0, pair[1].0));

@@ -35,7 +35,7 @@ fn pending(world: World, serial: u64, seconds: i64) -> World {
     world.dead(serial).change(serial, |member| {
         member.supervised = true;
         member.blocker = Some(Blocker::Unschedulable);
-        member.process = Process::Blocked { why: "no node fits".into(), at: ago(seconds) };
+        member.process = Process::Blocked { reason: "no node fits".into(), at: ago(seconds) };
     })
 }
 
@@ -114,7 +114,7 @@ fn a_member_gets_both_configurations_in_turn_and_the_backoff_stays() {
 fn a_start_that_fails_at_once_does_not_switch_in_every_pass() {
     let blocked = || {
         rejected().dead(1).change(1, |member| {
-            member.process = Process::Blocked { why: "the port is taken".into(), at: ago(10) }
+            member.process = Process::Blocked { reason: "the port is taken".into(), at: ago(10) }
         })
     };
 
@@ -297,7 +297,7 @@ fn members_without_an_image_are_not_given_that_of_another_minor_version() {
         for member in &mut world.members {
             member.version = "3.5.37".parse().unwrap();
             member.pod = with_image("gone/etcd:v3.5.37");
-            member.process = Process::Blocked { why: "ErrImagePull".into(), at: crate::fixtures::ago(90) };
+            member.process = Process::Blocked { reason: "ErrImagePull".into(), at: crate::fixtures::ago(90) };
             member.supervised = true;
             member.report = None;
         }

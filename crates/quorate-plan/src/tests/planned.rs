@@ -18,7 +18,7 @@ fn restarted(seconds: i64) -> World {
 
 fn blocked(blocker: Option<Blocker>) -> impl FnOnce(&mut Member) {
     move |member| {
-        member.process = Process::Blocked { why: "a cause".into(), at: ago(1) };
+        member.process = Process::Blocked { reason: "a cause".into(), at: ago(1) };
         (member.supervised, member.blocker, member.report) = (true, blocker, None);
     }
 }

@@ -17,7 +17,7 @@ fn use_kubernetes_policy(world: &mut World) {
 }
 
 fn blocked(member: &mut Member) {
-    member.process = Process::Blocked { why: "its Pod can't be scheduled".into(), at: ago(60) };
+    member.process = Process::Blocked { reason: "its Pod can't be scheduled".into(), at: ago(60) };
     member.report = None;
 }
 
@@ -125,7 +125,7 @@ fn the_first_start_waits_until_all_members_are_provisioned() {
 fn a_supervised_member_is_started_by_its_platform() {
     let crashing = |world: World| {
         world.change(2, |member| {
-            member.process = Process::Exited { at: ago(60), failures: 3, last_words: "flag".into() };
+            member.process = Process::Exited { at: ago(60), failures: 3, log_tail: "flag".into() };
             member.report = None;
         })
     };
@@ -348,7 +348,10 @@ fn only_a_new_cluster_waits_for_volumes_that_are_being_deleted() {
 fn a_single_leftover_volume_becomes_a_single_member_cluster() {
     for (count, expected) in [(1, true), (2, false), (3, false)] {
         for step in orphaned_volumes(count, true).decide().steps() {
-            assert!(matches!(step, Step::Adopt { alone, .. } if *alone == expected), "{count}: {step:?}");
+            assert!(
+                matches!(step, Step::Adopt { is_sole_volume, .. } if *is_sole_volume == expected),
+                "{count}: {step:?}"
+            );
         }
     }
 }
@@ -357,12 +360,12 @@ fn a_single_leftover_volume_becomes_a_single_member_cluster() {
 fn an_interrupted_adoption_of_a_single_volume_is_resumed() {
     let interrupted = orphaned_volumes(1, true).with(|w| w.members = adopted(&[11], &[]).members);
     let decision = interrupted.decide();
-    assert!(matches!(decision.steps(), [Step::Adopt { alone: true, .. }]), "{decision:?}");
+    assert!(matches!(decision.steps(), [Step::Adopt { is_sole_volume: true, .. }]), "{decision:?}");
 }
 
 #[test]
 fn a_corrected_spec_is_applied_to_members_that_stay_down() {
-    let blocked = |seconds| Process::Blocked { why: "ErrImagePull".into(), at: ago(seconds) };
+    let blocked = |seconds| Process::Blocked { reason: "ErrImagePull".into(), at: ago(seconds) };
     let stuck = |change: fn(&mut World)| {
         let world = adopted(&[11, 12, 13], &[11]);
         let world = [12, 13]
@@ -414,14 +417,15 @@ fn unreachable_initial_members_are_not_discarded() {
             .fold(initial_members(&[]), |world, serial| world.change(serial, running))
             .with(|world| {
                 let reason = ProbeError::Unheard("http://10.0.0.1:2379: no answer".into());
-                world.silent = (1..=3).map(|serial| (name(serial), reason.clone())).collect();
+                world.unresponsive = (1..=3).map(|serial| (name(serial), reason.clone())).collect();
             })
     };
-    let says =
-        |serial: u64, silence: ProbeError| unreached().with(|w| drop(w.silent.insert(name(serial), silence)));
+    let says = |serial: u64, silence: ProbeError| {
+        unreached().with(|w| drop(w.unresponsive.insert(name(serial), silence)))
+    };
     let serves = |serial: u64| {
         move |world: &mut World| {
-            world.silent.remove(&name(serial));
+            world.unresponsive.remove(&name(serial));
             world.members[serial as usize - 1].report = Some(report(serial, Some(1)));
         }
     };
@@ -436,10 +440,10 @@ fn unreachable_initial_members_are_not_discarded() {
     ]);
     unreached().waits_for(&format!("cannot reach {}, {}", name(1), name(2)));
     unreached().waits_for("http://10.0.0.1:2379: no answer");
-    let Decision::Wait { again, .. } = unreached().decide() else {
+    let Decision::Wait { requeue_after, .. } = unreached().decide() else {
         panic!("{:?}", unreached().decide())
     };
-    assert!(again >= std::time::Duration::from_secs(10), "{again:?}");
+    assert!(requeue_after >= std::time::Duration::from_secs(10), "{requeue_after:?}");
 }
 
 #[test]

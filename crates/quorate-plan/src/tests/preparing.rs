@@ -149,7 +149,7 @@ fn deleting_a_pvc_with_its_pod_wastes_no_successor() {
 #[test]
 fn a_recreated_pod_is_neither_recreated_again_nor_new() {
     let stopping = cluster(3, 3).dead(2).change(2, outdated).change(2, |member| {
-        member.process = Process::Blocked { why: "its Pod is being deleted".into(), at: ago(10) };
+        member.process = Process::Blocked { reason: "its Pod is being deleted".into(), at: ago(10) };
         (member.supervised, member.blocker) = (true, Some(Blocker::Stopping));
     });
     stopping.waits_for("is stopping");

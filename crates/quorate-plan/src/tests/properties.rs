@@ -24,9 +24,9 @@ fn arb_process() -> impl Strategy<Value = Process> {
         2 => (0..100i64, 0..5u32).prop_map(|(seconds, failures)| Process::Exited {
             at: ago(seconds),
             failures,
-            last_words: "signal: killed".into(),
+            log_tail: "signal: killed".into(),
         }),
-        1 => (0..9i64).prop_map(|seconds| Process::Blocked { why: "port taken".into(), at: ago(seconds) }),
+        1 => (0..9i64).prop_map(|seconds| Process::Blocked { reason: "port taken".into(), at: ago(seconds) }),
     ]
 }
 
@@ -60,12 +60,12 @@ fn certificates() -> impl Strategy<Value = Certificates> {
         .prop_map(|(known, issuer, leaves, problem)| Certificates {
             authorities: known.into_iter().map(|(name, seconds)| authority(name, seconds)).collect(),
             issuer: issuer.map(id),
-            leaves: leaves
+            leaf_certificates: leaves
                 .into_iter()
                 .map(|(n, issuer, seconds)| leaf(&name(n).0, issuer, seconds))
                 .collect(),
             problem: problem.then(|| "a Secret is missing".into()),
-            shortcoming: None,
+            defect: None,
         })
 }
 
@@ -172,7 +172,7 @@ fn arb_world() -> impl Strategy<Value = World> {
             world.membership = if known {
                 Membership::Known(list)
             } else {
-                Membership::Unknown { why: "no answer".into(), hearsay: list }
+                Membership::Unknown { reason: "no answer".into(), unconfirmed_members: list }
             };
         })
     })
@@ -262,7 +262,7 @@ proptest! {
                 Step::Promote { .. } | Step::MoveLeader { .. } | Step::Remove { .. } => prop_assert!(formed && !known.is_empty()),
                 Step::RecordFormed { .. } => prop_assert!(!formed),
                 Step::UpdatePeerUrl { peer_url, .. } => {
-                    let listens = |one: &&Member| one.transport.peer.listen.has(Scheme::of(peer_url));
+                    let listens = |one: &&Member| one.transport.peer.listen.has(Scheme::from_url(peer_url));
                     prop_assert!(members.iter().all(listens));
                 }
                 Step::UseAuthority { side, id } => {
@@ -274,13 +274,13 @@ proptest! {
                 }
                 Step::DropAuthority { side, id } => {
                     let certificates = world.certificates.get(*side);
-                    let signed = certificates.leaves.iter().any(|leaf| leaf.issuer == *id);
+                    let signed = certificates.leaf_certificates.iter().any(|leaf| leaf.issuer == *id);
                     prop_assert!(!signed && certificates.issuer.as_ref() != Some(id));
                 }
                 Step::Recreate { config, .. } if formed => {
                     let Some(one) = one else { return Err(TestCaseError::fail("the member to recreate does not exist")) };
                     for url in known.iter().flat_map(|listed| &listed.peer_urls) {
-                        let scheme = Scheme::of(url);
+                        let scheme = Scheme::from_url(url);
                         let had = one.transport.peer.listen.has(scheme);
                         prop_assert!(!had || config.transport.peer.listen.has(scheme), "{url}: {config:?}");
                     }

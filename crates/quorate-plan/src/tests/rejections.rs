@@ -14,7 +14,7 @@ fn only_an_obstacle_that_needs_an_administrator_is_a_rejection() {
             world.trials.finished.push(Trial { member: name(2), change, result });
         })
     };
-    let silent = |world: &mut World| world.hosts[3].trouble = Some("no response".into());
+    let silent = |world: &mut World| world.hosts[3].problem = Some("no response".into());
     for (case, world, expected) in [
         ("unreadable data alone", unreadable(), ""),
         ("and an update", unreadable().change(3, outdated), "Update"),

@@ -88,7 +88,7 @@ fn repairs_and_other_changes_come_first() {
     assert!(matches!(rolled.steps(), [Step::Recreate { .. }]), "{rolled:?}");
     // The quorum check allows neither of the two remaining voters to go down.
     let two = misplaced(3, 3, &[1, 2]).exited(3, 0, 0, "").change(3, |member| {
-        member.process = Process::Blocked { why: "its Pod can't be scheduled".into(), at: ago(500) };
+        member.process = Process::Blocked { reason: "its Pod can't be scheduled".into(), at: ago(500) };
         member.supervised = true;
     });
     two.waits_for("can't be scheduled");

@@ -75,7 +75,7 @@ fn a_database_without_its_log_is_a_candidate_but_no_part_of_a_quorum() {
     let survivors = |contents: Contents| {
         let world = cluster(3, 3).no_quorum().with(|world| {
             for member in &mut world.members {
-                member.process = Process::Exited { at: ago(1), failures: 3, last_words: String::new() };
+                member.process = Process::Exited { at: ago(1), failures: 3, log_tail: String::new() };
                 member.report = None;
                 member.data.contents = contents.clone();
                 member.resources.database_revision = Some(7);
@@ -178,7 +178,7 @@ fn the_message_of_a_restoring_guard_is_reported_in_full() {
         ("missing: s3://a/b", None, "data: it cannot start: missing: s3://a/b".to_owned()),
         (&failure, None, format!("data: it cannot start: {failure}")),
     ] {
-        let process = Process::Blocked { why: reason.into(), at: ago(5) };
+        let process = Process::Blocked { reason: reason.into(), at: ago(5) };
         for world in [cluster(3, 3), cluster(3, 3).no_quorum(), cluster(3, 3).change(2, unready)] {
             let member = next(false).map(|member| Member {
                 process: process.clone(),
@@ -195,7 +195,7 @@ fn the_message_of_a_restoring_guard_is_reported_in_full() {
 fn a_deleted_pvc_is_not_reported_as_an_empty_directory() {
     let deleted = |member: &mut Member| {
         wiped(member);
-        member.process = Process::Blocked { why: "its PVC no longer exists".into(), at: ago(5) };
+        member.process = Process::Blocked { reason: "its PVC no longer exists".into(), at: ago(5) };
         member.blocker = Some(Blocker::Volume);
     };
     let lost = cluster(3, 3)

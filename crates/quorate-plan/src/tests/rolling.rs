@@ -323,7 +323,7 @@ fn with_snapshots(newer: SnapshotState) -> impl FnOnce(&mut World) {
 #[test]
 fn a_snapshot_is_taken_before_a_minor_version_change() {
     let up = || versions("3.5.35", "3.6.18");
-    let failed = |seconds| SnapshotState::Failed { at: ago(seconds), why: "disk full".into() };
+    let failed = |seconds| SnapshotState::Failed { at: ago(seconds), reason: "disk full".into() };
     check([
         ("through a follower", up(), "Snapshot 2"),
         ("it takes its time", up().with(state(V3_6, SnapshotState::Running)), "wait"),
@@ -377,7 +377,7 @@ fn a_version_change_waits_for_its_snapshot_while_no_member_is_healthy() {
 
 #[test]
 fn a_snapshot_that_lacks_space_waits_for_the_volume_replacement() {
-    let failed = |seconds| SnapshotState::Failed { at: ago(seconds), why: "disk full".into() };
+    let failed = |seconds| SnapshotState::Failed { at: ago(seconds), reason: "disk full".into() };
     // The volumes cannot be expanded, so their members are due for replacement.
     let small = |serials: &[u64], seconds| {
         let up = versions("3.5.35", "3.6.18").with(|world| world.desired.replaces_misplaced = true);
@@ -543,7 +543,7 @@ fn unsupported_version_changes_are_reported_and_not_applied() {
 #[test]
 fn a_repair_that_waits_for_the_quorum_names_the_member_at_which_an_update_has_stopped() {
     let blocked = |member: &mut Member| {
-        member.process = Process::Blocked { why: "its port is taken".into(), at: ago(100) };
+        member.process = Process::Blocked { reason: "its port is taken".into(), at: ago(100) };
         member.supervised = true;
         member.report = None;
     };

@@ -41,7 +41,8 @@ fn all_trust(world: World) -> World {
 fn used(seconds: i64) -> World {
     all_trust(with_second_ca(100)).with(|world| {
         world.certificates.peer.issuer = Some(id("9f3c"));
-        world.certificates.peer.leaves = (1..=3).map(|n| leaf(&name(n).0, "9f3c", seconds)).collect();
+        world.certificates.peer.leaf_certificates =
+            (1..=3).map(|n| leaf(&name(n).0, "9f3c", seconds)).collect();
     })
 }
 
@@ -107,10 +108,10 @@ fn a_ca_is_rotated_step_by_step() {
         ),
         (
             "a certificate is left",
-            used(9).with(|w| w.certificates.peer.leaves[1].issuer = id("1a2b")),
+            used(9).with(|w| w.certificates.peer.leaf_certificates[1].issuer = id("1a2b")),
             "wait",
         ),
-        ("one is not there", used(9).with(|w| drop(w.certificates.peer.leaves.pop())), "wait"),
+        ("one is not there", used(9).with(|w| drop(w.certificates.peer.leaf_certificates.pop())), "wait"),
         ("members and clients fetch theirs", used(4), "wait"),
         ("the old one goes", used(5), "DropAuthority"),
         ("members trust the new one alone", dropped(), "Drain 2"),
@@ -144,7 +145,7 @@ fn external_cas_are_rolled_out_unless_that_would_partition_the_members() {
             peer.authorities = trusted.iter().map(|item| authority(item, 50)).collect();
         })
     };
-    let signed_anew = |world: &mut World| world.certificates.peer.leaves[0].issuer = id("9f3c");
+    let signed_anew = |world: &mut World| world.certificates.peer.leaf_certificates[0].issuer = id("9f3c");
     check([
         ("one was added", external(&["1a2b", "9f3c"]), "Drain 2"),
         ("exchanged, and the certificates in use are of the old one", external(&["9f3c"]), "settled"),
@@ -172,7 +173,7 @@ fn changing(edit: impl FnOnce(&mut CaChange)) -> World {
         world
             .certificates
             .client
-            .leaves
+            .leaf_certificates
             .iter_mut()
             .for_each(|leaf| leaf.issuer = id("9f3c"));
     }
@@ -208,13 +209,13 @@ fn a_change_of_the_source_takes_the_steps_of_a_rotation() {
         ("a long window", long_window(), "wait"),
         (
             "certificates would expire in it",
-            long_window().with(|w| w.certificates.client.leaves[0].until = ago(-40)),
+            long_window().with(|w| w.certificates.client.leaf_certificates[0].until = ago(-40)),
             "UseAuthority",
         ),
         ("the age of the certificates does not count", switched(1), "wait"),
         (
             "an old certificate is left",
-            switched(50).with(|w| w.certificates.client.leaves[0].issuer = id("1a2b")),
+            switched(50).with(|w| w.certificates.client.leaf_certificates[0].issuer = id("1a2b")),
             "wait",
         ),
         ("the old CA is dropped", switched(50), "DropAuthority"),
@@ -252,7 +253,7 @@ fn the_status_reports_the_step_and_progress_of_a_rotation() {
     for (world, step, expected) in [
         (with_second_ca(1).change(2, trusting), "Trust", "1 of 3 members trust the new peer CA 9f3c"),
         (
-            used(9).with(|w| w.certificates.peer.leaves[1].issuer = id("1a2b")),
+            used(9).with(|w| w.certificates.peer.leaf_certificates[1].issuer = id("1a2b")),
             "Reissue",
             "2 of 3 peer certificates are issued by the new CA 9f3c",
         ),
@@ -279,9 +280,13 @@ fn the_status_reports_the_step_and_progress_of_a_rotation() {
     assert_eq!(peer.expires.as_deref(), Some("1970-01-12T16:33:20Z"));
     assert_eq!(settled.condition("CertificatesReady").unwrap().reason, "AsExpected");
     let ready = |world: World| world.condition("CertificatesReady");
-    assert_eq!(ready(peers().with(|w| w.certificates.peer.leaves[2].until = ago(1))).reason, "Expired");
+    assert_eq!(
+        ready(peers().with(|w| w.certificates.peer.leaf_certificates[2].until = ago(1))).reason,
+        "Expired"
+    );
     let hour = jiff::SignedDuration::from_hours(1);
-    let early = |since| ready(peers().with(|w| w.certificates.peer.leaves[2].since = since)).reason;
+    let early =
+        |since| ready(peers().with(|w| w.certificates.peer.leaf_certificates[2].since = since)).reason;
     assert_eq!(early(second(NOW) + hour), "AsExpected");
     assert_eq!(early(second(NOW) + hour * 4), "NotYetValid");
     let clock = |ahead| peers().change(2, |member| member.clock_offset = Some(ahead));
@@ -295,7 +300,7 @@ fn the_status_reports_the_step_and_progress_of_a_rotation() {
         );
     }
     assert_eq!(ready(clock(hour / 30)).reason, "AsExpected");
-    let short = peers().with(|w| w.certificates.peer.shortcoming = Some("it is not for clients".into()));
+    let short = peers().with(|w| w.certificates.peer.defect = Some("it is not for clients".into()));
     assert_eq!(ready(short.clone()).reason, "Failing", "a machine reports a failed renewal");
     let reported = ready(short.clone().with(|w| w.platform = crate::PlatformKind::Kubernetes));
     assert_eq!(
@@ -394,9 +399,9 @@ fn an_adopted_plaintext_cluster_listens_on_both_peer_schemes() {
 #[test]
 fn peer_and_client_cas_are_rotated_without_an_outage() {
     let mut world = cluster(3, 3).secured().with(request_rotation);
-    world.policy.settle = std::time::Duration::ZERO;
-    world.policy.drain = std::time::Duration::ZERO;
-    world.policy.spread = std::time::Duration::ZERO;
+    world.policy.settle_delay = std::time::Duration::ZERO;
+    world.policy.drain_period = std::time::Duration::ZERO;
+    world.policy.propagation_delay = std::time::Duration::ZERO;
     for _ in 0..200 {
         let decision = world.decide();
         match &decision {
@@ -406,7 +411,7 @@ fn peer_and_client_cas_are_rotated_without_an_outage() {
         }
         for member in &world.members {
             let strange = |side: Side| {
-                let issuers = world.certificates.get(side).leaves.iter().map(|leaf| &leaf.issuer);
+                let issuers = world.certificates.get(side).leaf_certificates.iter().map(|leaf| &leaf.issuer);
                 issuers
                     .filter(|issuer| !member.transport.get(side).trust.contains(*issuer))
                     .count()

@@ -48,7 +48,7 @@ fn with_problem(kind: ProblemKind) -> World {
 
 fn blocked(blocker: Blocker) -> impl FnOnce(&mut Member) {
     |member| {
-        member.process = Process::Blocked { why: "the blocker".into(), at: ago(1) };
+        member.process = Process::Blocked { reason: "the blocker".into(), at: ago(1) };
         member.blocker = Some(blocker);
         member.supervised = true;
         member.report = None;

@@ -100,7 +100,7 @@ fn assert_reachable(world: &World) {
     for url in list.iter().flat_map(|item| &item.peer_urls) {
         for member in &world.members {
             assert!(
-                member.transport.peer.listen.has(Scheme::of(url)),
+                member.transport.peer.listen.has(Scheme::from_url(url)),
                 "{url}: {} {:?}",
                 member.name,
                 member.transport
@@ -114,8 +114,8 @@ fn assert_reachable(world: &World) {
 /// Runs decisions until the cluster settles, and returns their number. TLS is toggled in the spec after each
 /// number of steps in `edits`.
 fn walk(mut world: World, edits: &[usize]) -> usize {
-    world.policy.settle = std::time::Duration::ZERO;
-    world.policy.drain = std::time::Duration::ZERO;
+    world.policy.settle_delay = std::time::Duration::ZERO;
+    world.policy.drain_period = std::time::Duration::ZERO;
     let mut edits = edits.iter().copied();
     let mut edit = edits.next();
     for steps in 0..200 {
@@ -259,11 +259,11 @@ fn missing_certificates_are_reported_and_restart_no_member() {
         missing(world).with(|w| {
             w.desired.tls.peer = Source::Given;
             w.certificates.peer.authorities.clear();
-            w.certificates.peer.leaves.clear();
+            w.certificates.peer.leaf_certificates.clear();
         })
     };
     let secured = || cluster(3, 3).secured();
-    let other = |world: &mut World| world.certificates.peer.leaves[0].issuer = id("9f3c");
+    let other = |world: &mut World| world.certificates.peer.leaf_certificates[0].issuer = id("9f3c");
     check([
         ("under TLS", missing(secured()), "settled"),
         ("in the first round", missing(tls_requested().one(2, Both)).with(client_done), "settled"),

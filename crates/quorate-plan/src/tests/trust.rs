@@ -76,7 +76,7 @@ impl World {
     pub fn issue(&mut self, issuer: &str) {
         let holders: Vec<_> = self.members.iter().map(|member| member.name.0.clone()).collect();
         for side in Side::ALL {
-            self.certificates.get_mut(side).leaves =
+            self.certificates.get_mut(side).leaf_certificates =
                 holders.iter().map(|holder| leaf(holder, issuer, 900)).collect();
         }
     }
@@ -148,7 +148,10 @@ impl World {
                 (Step::UseAuthority { side, id }, _) => {
                     let certificates = self.certificates.get_mut(*side);
                     certificates.issuer = Some(id.clone());
-                    certificates.leaves.iter_mut().for_each(|leaf| leaf.issuer = id.clone());
+                    certificates
+                        .leaf_certificates
+                        .iter_mut()
+                        .for_each(|leaf| leaf.issuer = id.clone());
                 }
                 (Step::DropAuthority { side, id }, _) => {
                     self.certificates

@@ -58,7 +58,7 @@ fn full_volumes_are_not_blamed_on_the_spec_or_the_member() {
 fn a_disk_that_is_being_attached_needs_only_time() {
     let attaching = |seconds| {
         on_kubernetes().change(2, |member| {
-            member.process = Process::Blocked { why: "not attached".into(), at: ago(seconds) };
+            member.process = Process::Blocked { reason: "not attached".into(), at: ago(seconds) };
             (member.blocker, member.report) = (Some(Blocker::Infrastructure), None);
         })
     };

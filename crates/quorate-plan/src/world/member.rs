@@ -175,12 +175,14 @@ pub enum Process {
         /// The number of consecutive exits without a stable run in between. 0 after a planned stop.
         failures: u32,
         /// The last lines of the log.
-        last_words: String,
+        #[serde(rename = "last_words")]
+        log_tail: String,
     },
     /// The process cannot be started for an external reason, such as a port conflict or a missing binary.
     Blocked {
         /// The problem and how to fix it.
-        why: String,
+        #[serde(rename = "why")]
+        reason: String,
         /// When the start was last attempted.
         at: Timestamp,
     },
@@ -189,7 +191,7 @@ pub enum Process {
 impl Process {
     pub(crate) fn crash_loop_log(&self) -> Option<&str> {
         match self {
-            Self::Exited { failures, last_words: log_tail, .. } if *failures >= 2 => Some(log_tail),
+            Self::Exited { failures, log_tail, .. } if *failures >= 2 => Some(log_tail),
             _ => None,
         }
     }
@@ -202,13 +204,13 @@ pub struct Draining {
     pub since: Timestamp,
     /// When clients stopped being routed to the member, or `None` if they still are. This lags behind `since`
     /// if other components have to propagate the change.
-    pub spread: Option<Timestamp>,
+    pub propagated_at: Option<Timestamp>,
 }
 
 impl Draining {
     /// Returns a drain that took effect immediately.
     pub fn seen(since: Timestamp) -> Self {
-        Self { since, spread: Some(since) }
+        Self { since, propagated_at: Some(since) }
     }
 }
 
@@ -314,10 +316,10 @@ impl Member {
     fn describe_missing_data(&self) -> String {
         match &self.process {
             // Without a volume, there is no directory that could be empty.
-            Process::Blocked { why: reason, .. } if self.blocker == Some(Blocker::Volume) => reason.clone(),
+            Process::Blocked { reason, .. } if self.blocker == Some(Blocker::Volume) => reason.clone(),
             Process::Running { .. } => "its data directory or its volume was deleted".into(),
             // A first start may have failed before it wrote anything, so the log can name the cause.
-            Process::Exited { failures: 1.., last_words: log, .. }
+            Process::Exited { failures: 1.., log_tail: log, .. }
                 if let Some(line) = evidence::exit_cause(log) =>
             {
                 format!("{EMPTY}; last log line: {}", evidence::shorten(line))
@@ -341,7 +343,7 @@ impl Member {
     /// Returns the member's peer URL for `scheme`, if it listens on that scheme.
     pub(crate) fn peer_url_under(&self, scheme: Scheme) -> Option<&str> {
         let urls = [Some(self.peer_url.as_str()), self.second_peer_url.as_deref()];
-        urls.into_iter().flatten().find(|url| Scheme::of(url) == scheme)
+        urls.into_iter().flatten().find(|url| Scheme::from_url(url) == scheme)
     }
 
     /// Returns whether the process is running.

@@ -79,9 +79,9 @@ pub struct World {
     /// The members that exist on the platform, whether or not etcd lists them.
     pub members: Vec<Member>,
     /// The source members, during a migration.
-    pub old: Vec<OldMember>,
+    pub source_members: Vec<OldMember>,
     /// The running members that did not report their status in this pass.
-    pub silent: BTreeMap<MemberName, ProbeError>,
+    pub unresponsive: BTreeMap<MemberName, ProbeError>,
     /// Set if etcd authentication is enabled and the operator lacks the `root` role.
     pub missing_role: Option<MissingRole>,
     /// The managed users whose published password etcd has rejected.
@@ -173,7 +173,7 @@ impl World {
 
     /// Returns how long clients get to load a new CA or certificate during a rotation.
     pub(crate) fn rotation_window(&self) -> Duration {
-        self.desired.rotation_window.unwrap_or(self.policy.spread)
+        self.desired.rotation_window.unwrap_or(self.policy.propagation_delay)
     }
 
     /// Returns whether the NOSPACE alarm is raised.
@@ -236,6 +236,7 @@ pub enum SnapshotState {
         /// When the snapshot failed.
         at: Timestamp,
         /// The error and how to fix it.
-        why: String,
+        #[serde(rename = "why")]
+        reason: String,
     },
 }

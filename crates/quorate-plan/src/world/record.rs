@@ -24,7 +24,7 @@ pub struct Record {
 
 impl Record {
     /// Returns the record for a cluster whose migration is about to start.
-    pub fn of_join(join: Join) -> Self {
+    pub fn from_join(join: Join) -> Self {
         Self { cluster_id: Some(join.cluster_id), join: Some(Box::new(join)), ..Self::default() }
     }
 

@@ -53,10 +53,10 @@ pub enum Membership {
     /// No quorum confirmed the list.
     Unknown {
         /// The error message.
-        why: String,
+        reason: String,
         /// The list that a member returned without quorum. It is only displayed, and never used for
         /// membership changes.
-        hearsay: Vec<Listed>,
+        unconfirmed_members: Vec<Listed>,
     },
 }
 

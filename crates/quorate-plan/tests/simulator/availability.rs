@@ -96,7 +96,7 @@ impl Model {
     /// Returns whether a member has its data, and no fault that a configuration cannot repair.
     fn would_serve_with_spec(&self, member: &SimMember) -> bool {
         let has_machine = !self.is_unscheduled(member)
-            && self.machines.of(member).is_none_or(|machine| machine.silence.is_none());
+            && self.machines.for_member(member).is_none_or(|machine| machine.silence.is_none());
         let has_own_fault =
             member.blocked || member.group != 0 || member.pod.sidecar || self.fault_of(member.uid).is_some();
         let can_run_version = self.environment.version_defect(member.uid, self.desired.version).is_none()

@@ -28,7 +28,7 @@ fn dials(etcd: &Etcd, from: &SimMember, to: &SimMember, holds: &impl Fn(&SimMemb
         let issuer = other.leaf.peer.as_ref().map(|leaf| &leaf.issuer);
         issuer.is_some_and(|issuer| member.started_with.peer.trust.contains(issuer))
     };
-    match Scheme::of(&entry.url) {
+    match Scheme::from_url(&entry.url) {
         Scheme::Http => other.listen.has(Scheme::Http),
         Scheme::Https => {
             other.listen.has(Scheme::Https)
@@ -137,7 +137,7 @@ impl Model {
             issuer: desired.issuer,
             names: desired.names,
             not_before: now.checked_sub(BACKDATED).unwrap(),
-            not_after: now.checked_add(self.policy.leaf_life).unwrap(),
+            not_after: now.checked_add(self.policy.certificate_lifetime).unwrap(),
         })
     }
 
@@ -156,7 +156,8 @@ impl Model {
         for side in Side::ALL {
             let of = |member: &SimMember| Some(member.leaf.get(side).as_ref()?.leaf(&member.name.0));
             let client = self.client_leaf.get(side).iter().map(|leaf| leaf.leaf("client"));
-            observed.get_mut(side).leaves = self.members.iter().filter_map(of).chain(client).collect();
+            observed.get_mut(side).leaf_certificates =
+                self.members.iter().filter_map(of).chain(client).collect();
         }
         observed
     }
@@ -164,7 +165,7 @@ impl Model {
     pub fn add_authority(&mut self, side: Side) -> StepResult {
         let now = at(self.now);
         let id = AuthorityId(format!("{side}-{}", self.now));
-        let until = now.checked_add(self.policy.authority_life).unwrap();
+        let until = now.checked_add(self.policy.ca_lifetime).unwrap();
         let certificates = self.certificates.get_mut(side);
         let newest = certificates.authorities.last().map(|authority| authority.id.clone());
         if newest.is_some() && newest != certificates.issuer {
@@ -194,8 +195,8 @@ impl Model {
 
     /// Ends the certificate faults: no CA becomes due for rotation, and no certificate is missing.
     pub fn clear_certificate_faults(&mut self) {
-        self.policy.authority_life = std::time::Duration::from_secs(150_000);
-        let far = at(self.now).checked_add(self.policy.authority_life).unwrap();
+        self.policy.ca_lifetime = std::time::Duration::from_secs(150_000);
+        let far = at(self.now).checked_add(self.policy.ca_lifetime).unwrap();
         self.desired.client_plaintext = false;
         for side in Side::ALL {
             let certificates = self.certificates.get_mut(side);

@@ -63,7 +63,7 @@ impl Model {
         };
         let is_pod_stuck = self.unready(member).is_some_and(|since| self.now - since >= POD_START_LIMIT);
         let has_never_voted = member.admission.is_some() && member.healthy_at == 0;
-        let is_overdue = self.now - member.created >= self.policy.learner.as_millis() as i64;
+        let is_overdue = self.now - member.created >= self.policy.learner_timeout.as_millis() as i64;
         let has_failed_to_join = has_never_voted && (is_overdue || member.lost());
 
         is_down || is_pod_stuck || has_failed_to_join || member.is_closed()
@@ -158,7 +158,7 @@ fn form(model: &mut Model) -> Result<(), Violation> {
     model.faulty = false;
     model.may_lose_majority = false;
     // A rotation of the CA restarts members on its own schedule.
-    model.policy.authority_life *= 1000;
+    model.policy.ca_lifetime *= 1000;
 
     run_until(model, |_, decision| *decision == Decision::Settled)
 }

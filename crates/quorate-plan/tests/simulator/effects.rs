@@ -70,7 +70,7 @@ impl Model {
                 }
                 let formed = self.etcd.as_ref().is_some_and(|etcd| etcd.token == admission.token);
                 if admission.state == ClusterState::New && !formed {
-                    self.etcd = Some(Etcd::of(admission, &self.members, now));
+                    self.etcd = Some(Etcd::new(admission, &self.members, now));
                 }
                 Ok(Ok(()))
             }

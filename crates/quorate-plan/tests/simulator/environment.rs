@@ -195,5 +195,5 @@ impl Model {
 
 /// Returns the process of a Pod that waits for a node.
 pub fn unschedulable(since: i64) -> Process {
-    Process::Blocked { why: "its Pod cannot be scheduled".into(), at: at(since) }
+    Process::Blocked { reason: "its Pod cannot be scheduled".into(), at: at(since) }
 }

@@ -64,7 +64,7 @@ pub struct Etcd {
 
 impl Etcd {
     /// Returns the cluster that members with the state `new` form.
-    pub fn of(admission: &quorate_plan::Admission, members: &[SimMember], now: i64) -> Self {
+    pub fn new(admission: &quorate_plan::Admission, members: &[SimMember], now: i64) -> Self {
         let entries = admission
             .initial_cluster
             .iter()
@@ -529,7 +529,7 @@ fn a_late_change_is_validated_against_the_current_members() {
         token: String::new(),
         id: None,
     };
-    let mut etcd = Etcd::of(&admission, &[], 0);
+    let mut etcd = Etcd::new(&admission, &[], 0);
     let add = |uid, url: &str| Change::Add { uid, url: url.into() };
 
     for (change, urls) in [

@@ -176,8 +176,8 @@ impl Model {
 fn formed(seed: u64, size: i64) -> Model {
     let mut model = Model::new(seed, false);
     (model.faulty, model.full, model.slow_nodes, model.supervised) = (false, false, false, true);
-    model.policy.authority_life *= 1000;
-    model.policy.leaf_life *= 1000;
+    model.policy.ca_lifetime *= 1000;
+    model.policy.certificate_lifetime *= 1000;
     model.desired.size = ClusterSize::new(size).unwrap();
     assert_eq!(stall(&mut model, None).unwrap(), None, "the cluster forms");
     model

@@ -72,7 +72,7 @@ pub fn decision(world: &World, decision: &Decision) -> Result<(), Violation> {
     let says_so = |member: &Member| {
         !member.supervised
             || member.report.is_some()
-            || world.silent.get(&member.name) == Some(&ProbeError::NoLeader)
+            || world.unresponsive.get(&member.name) == Some(&ProbeError::NoLeader)
     };
     let abandoned = decision.reason().contains("did not form within");
     require(!abandoned || world.members.iter().any(says_so), "no cluster is given up unheard", all)?;
@@ -160,7 +160,7 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
             let Some(index) = model.index(name) else {
                 return Ok(());
             };
-            let machine = model.machines.of(&model.members[index]);
+            let machine = model.machines.for_member(&model.members[index]);
             let silent = machine.is_some_and(|machine| model.machines.noticed(machine, from));
             require(!silent, "no restart on a silent machine", all)?;
             if let Step::Recreate { config: template, .. } = step {
@@ -239,7 +239,7 @@ fn ready_to_vote(
         .find(|member| member.name == *name)
         .and_then(|member| member.report.as_ref());
     let near = learner.zip(newest).is_some_and(|(learner, newest)| {
-        newest.saturating_sub(learner.applied_index) <= world.policy.catch_up
+        newest.saturating_sub(learner.applied_index) <= world.policy.max_learner_lag
     });
     require(near, "promoted only when caught up", all)
 }
@@ -276,12 +276,12 @@ fn check_disruption_is_safe(
     }
     let leads = etcd.leader == Some(member.uid) && etcd.leader_since < from;
     require(!leads, "leadership is handed over first", &all)?;
-    let drain = model.policy.drain.as_millis() as i64;
+    let drain = model.policy.drain_period.as_millis() as i64;
     let draining = member.draining.is_some_and(|since| model.now - since >= drain);
     // Clients are not sent to a member that is reported as down, or whose Pod is not ready.
     let has_no_clients = model.machines.hides_start(member) || member.is_closed();
     require(draining || has_no_clients, "clients are told first", &all)?;
-    let settle = model.policy.settle.as_millis() as i64;
+    let settle = model.policy.settle_delay.as_millis() as i64;
     // A member that receives no client traffic can go without disturbing clients.
     let young = !member.is_closed()
         && model.members.iter().any(|other| {
@@ -384,7 +384,7 @@ pub fn converged(model: &Model) -> Result<(), String> {
     } else {
         Scheme::Https
     };
-    match etcd.entries.iter().find(|entry| Scheme::of(&entry.url) != scheme) {
+    match etcd.entries.iter().find(|entry| Scheme::from_url(&entry.url) != scheme) {
         Some(entry) => Err(format!("{} is still in the list", entry.url)),
         None => Ok(()),
     }

@@ -118,8 +118,8 @@ impl Model {
     /// Changes the observation of a member to what the platform can find out during the fault.
     pub fn through_fault(&self, truth: &SimMember, mut member: Member) -> Member {
         let error = self.start_error(truth);
-        if let (Some(error), Process::Blocked { why, .. }) = (error, &mut member.process) {
-            *why = error.into();
+        if let (Some(error), Process::Blocked { reason, .. }) = (error, &mut member.process) {
+            *reason = error.into();
         }
         member.data.contents = match self.fault_of(truth.uid) {
             Some(Fault::PermissionDenied | Fault::IoError) if self.has_flaw(Flaw::UnreadableIsAbsent) => {

@@ -58,19 +58,19 @@ impl Machines {
         });
     }
 
-    pub fn of(&self, member: &SimMember) -> Option<&Machine> {
+    pub fn for_member(&self, member: &SimMember) -> Option<&Machine> {
         self.all.iter().find(|machine| machine.name == member.node)
     }
 
     pub fn is_off(&self, member: &SimMember) -> bool {
-        self.of(member)
+        self.for_member(member)
             .and_then(|machine| machine.silence)
             .is_some_and(|silence| silence.off)
     }
 
     /// Returns whether a member's machine is silent, and its last report says that the member is down.
     pub fn hides_start(&self, member: &SimMember) -> bool {
-        let is_silent = self.of(member).is_some_and(|machine| machine.silence.is_some());
+        let is_silent = self.for_member(member).is_some_and(|machine| machine.silence.is_some());
         is_silent && matches!(self.stale.get(&member.uid), Some((Process::Exited { .. }, _)))
     }
 
@@ -105,7 +105,7 @@ impl Model {
                 zone: (*zone).into(),
                 occupied,
                 leaving: *abandoned || machine.drained,
-                trouble: problem,
+                problem,
             };
             (if *nodes {
                 occupied && !abandoned
@@ -164,13 +164,13 @@ impl Model {
             .iter()
             .find(|other| Some(&other.node) == member.predecessor_node.as_ref())?;
         let waits_for_node = self.is_unscheduled(member) && self.missing_class != Some(member.storage);
-        (waits_for_node && self.machines.exclusive && self.takes_pods(self.machines.of(predecessor)?))
+        (waits_for_node && self.machines.exclusive && self.takes_pods(self.machines.for_member(predecessor)?))
             .then_some(predecessor)
     }
 
     /// Changes a member's true state to what the platform knows of it.
     pub fn through_machine(&self, sim_member: &SimMember, mut member: Member) -> Member {
-        let machine = self.machines.of(sim_member);
+        let machine = self.machines.for_member(sim_member);
         let silence = machine.and_then(|machine| machine.silence);
         // On Kubernetes, the guard responds as long as the network reaches it.
         let responds = silence.is_none_or(|silence| self.machines.nodes && !silence.off);
@@ -184,7 +184,7 @@ impl Model {
         let Some(machine) = machine.filter(|_| !responds) else {
             return member;
         };
-        let blocked = |reason: &str| Process::Blocked { why: reason.into(), at: at(sim_member.created) };
+        let blocked = |reason: &str| Process::Blocked { reason: reason.into(), at: at(sim_member.created) };
         let nothing = (blocked("it is being created"), Data::known(false, false));
         (member.process, member.data) = self.machines.stale.get(&sim_member.uid).cloned().unwrap_or(nothing);
         if machine.declared_lost && self.machines.nodes {

@@ -64,7 +64,7 @@ fn messages(world: &mut World) -> Vec<&mut String> {
                 TrialError::Skipped => None,
             }),
     );
-    all.extend(world.hosts.iter_mut().filter_map(|host| host.trouble.as_mut()));
+    all.extend(world.hosts.iter_mut().filter_map(|host| host.problem.as_mut()));
     let successor = world.successor.iter_mut().filter_map(|successor| successor.member.as_mut());
     for member in world.members.iter_mut().chain(successor) {
         all.extend(member.closed.iter_mut().chain(&mut member.misplaced));
@@ -72,24 +72,24 @@ fn messages(world: &mut World) -> Vec<&mut String> {
             all.push(error);
         }
         all.extend(member.drift.as_mut().map(|drift| &mut drift.message));
-        if let Process::Blocked { why: reason, .. } = &mut member.process {
+        if let Process::Blocked { reason, .. } = &mut member.process {
             all.push(reason);
         }
     }
     for certificates in [&mut world.certificates.peer, &mut world.certificates.client] {
-        all.extend(certificates.problem.iter_mut().chain(&mut certificates.shortcoming));
+        all.extend(certificates.problem.iter_mut().chain(&mut certificates.defect));
     }
     for snapshot in &mut world.snapshots {
-        if let SnapshotState::Failed { why: reason, .. } = &mut snapshot.state {
+        if let SnapshotState::Failed { reason, .. } = &mut snapshot.state {
             all.push(reason);
         }
     }
-    for silence in world.silent.values_mut() {
+    for silence in world.unresponsive.values_mut() {
         if let ProbeError::Unheard(reason) = silence {
             all.push(reason);
         }
     }
-    if let Membership::Unknown { why: reason, .. } = &mut world.membership {
+    if let Membership::Unknown { reason, .. } = &mut world.membership {
         all.push(reason);
     }
     all.retain(|message| !["input/output error", "read-only file system"].contains(&message.as_str()));

@@ -228,10 +228,10 @@ impl Model {
             slow_nodes,
             // These are shorter than in production, because only the order of events matters.
             policy: Policy {
-                learner: std::time::Duration::from_secs(40),
-                back_off: std::time::Duration::from_secs(8),
-                authority_life: std::time::Duration::from_secs(150),
-                leaf_life: std::time::Duration::from_secs(60),
+                learner_timeout: std::time::Duration::from_secs(40),
+                max_backoff: std::time::Duration::from_secs(8),
+                ca_lifetime: std::time::Duration::from_secs(150),
+                certificate_lifetime: std::time::Duration::from_secs(60),
                 ..Policy::default()
             },
             certificates: Sides::default(),
@@ -294,7 +294,7 @@ impl Model {
             transport: member.transport.clone(),
             admission: member.admission.clone(),
             process: match (self.unready(member), &member.process) {
-                (Some(since), _) => Process::Blocked { why: "its Pod is not ready".into(), at: at(since) },
+                (Some(since), _) => Process::Blocked { reason: "its Pod is not ready".into(), at: at(since) },
                 // The guard is waiting to be told to start etcd, and the kubelet reports only a running
                 // process.
                 (None, State::NotStarted) if self.is_cut_off() => {
@@ -303,10 +303,10 @@ impl Model {
                 (None, State::NotStarted) => Process::NotStarted,
                 (None, State::Running { since }) => Process::Running { since: at(*since) },
                 (None, State::Exited { at: when, failures, log_line }) => {
-                    Process::Exited { at: at(*when), failures: *failures, last_words: (*log_line).to_owned() }
+                    Process::Exited { at: at(*when), failures: *failures, log_tail: (*log_line).to_owned() }
                 }
                 (None, State::Blocked { at: when }) => {
-                    Process::Blocked { why: "its port is taken".into(), at: at(*when) }
+                    Process::Blocked { reason: "its port is taken".into(), at: at(*when) }
                 }
             },
             data: if self.is_cut_off() {

@@ -72,7 +72,7 @@ fn takes_room(model: &Model, world: &World, member: &Member) -> bool {
     let mut spares = world
         .hosts
         .iter()
-        .filter(|host| !host.occupied && !host.leaving && host.trouble.is_none());
+        .filter(|host| !host.occupied && !host.leaving && host.problem.is_none());
     world.hosts.iter().any(|host| host.name == member.node && !host.leaving) && !spares.any(keeps_zones)
 }
 
@@ -144,7 +144,12 @@ fn finish(model: &mut Model) -> Result<(), Violation> {
     model.members.iter_mut().for_each(|member| member.slow = false);
     for _ in 0..20 {
         let is_settled = stall(model, None)?.is_none();
-        if is_settled && model.members.iter().all(|member| !model.machines.of(member).unwrap().drained) {
+        if is_settled
+            && model
+                .members
+                .iter()
+                .all(|member| !model.machines.for_member(member).unwrap().drained)
+        {
             model.coverage.hit("end: converged");
             return invariants::converged(model).map_err(|detail| Violation::new(WAITS_TERMINATE, detail));
         }
@@ -199,7 +204,8 @@ fn a_successor_that_cannot_start_costs_nothing() {
         let stalled = stall(model, None)?;
         let is_updated = invariants::members(model).all(|member| member.options == model.desired.options);
         // A member on a drained node is not restarted, because its Pod could not return.
-        let is_held = invariants::members(model).any(|member| model.machines.of(member).unwrap().drained);
+        let is_held =
+            invariants::members(model).any(|member| model.machines.for_member(member).unwrap().drained);
         // Any start may find its data directory emptied, and that member is removed regardless of the move.
         let has_lost_data = model.coverage.count("fault: emptied, stopped") > 0;
         require(

@@ -189,7 +189,7 @@ impl Mutation {
                     .for_each(|member| member.data = Data::known(member.data.started, member.data.started));
             }
             Mutation::NotFormed => world.record.cluster_id = None,
-            Mutation::DrainNotWaitedFor => world.policy.drain = std::time::Duration::ZERO,
+            Mutation::DrainNotWaitedFor => world.policy.drain_period = std::time::Duration::ZERO,
             Mutation::LearnerHidden => keep(world, |member, _| !member.learner),
             Mutation::LostAddForgotten => {
                 keep(world, |one, member| {
@@ -202,14 +202,14 @@ impl Mutation {
                 keep(world, |member, sim_member| member.learner || sim_member.is_some_and(Member::running))
             }
             Mutation::HearsayTrusted => {
-                if let Membership::Unknown { hearsay: unconfirmed_members, .. } = &world.membership
+                if let Membership::Unknown { unconfirmed_members, .. } = &world.membership
                     && !unconfirmed_members.is_empty()
                 {
                     world.membership = Membership::Known(unconfirmed_members.clone());
                 }
             }
             Mutation::LeaderMistaken => mistake_leader(world),
-            Mutation::NoPause => world.policy.settle = std::time::Duration::ZERO,
+            Mutation::NoPause => world.policy.settle_delay = std::time::Duration::ZERO,
             Mutation::MisplacedUnseen => {
                 world.members.iter_mut().for_each(|member| member.misplaced = None);
             }
@@ -257,10 +257,13 @@ impl Mutation {
                     let Some(issuer) = certificates.issuer.clone() else {
                         continue;
                     };
-                    certificates.leaves.iter_mut().for_each(|leaf| leaf.issuer = issuer.clone());
+                    certificates
+                        .leaf_certificates
+                        .iter_mut()
+                        .for_each(|leaf| leaf.issuer = issuer.clone());
                 }
             }
-            Mutation::SpreadNotWaitedFor => world.policy.spread = std::time::Duration::ZERO,
+            Mutation::SpreadNotWaitedFor => world.policy.propagation_delay = std::time::Duration::ZERO,
             Mutation::MissingSecretUnseen => {
                 Side::ALL
                     .into_iter()
@@ -278,7 +281,7 @@ impl Mutation {
             }
             Mutation::FullDiskAssumed => {
                 for member in &mut world.members {
-                    if let Process::Exited { last_words: log_tail, .. } = &mut member.process {
+                    if let Process::Exited { log_tail, .. } = &mut member.process {
                         log_tail.push_str("no space left on device");
                         world.configurations.known_good = Some(Box::new(member.configuration()));
                     }
@@ -292,17 +295,20 @@ impl Mutation {
                 }
             }
             Mutation::UnheardTakenForFailed => {
-                world.silent.values_mut().for_each(|silence| *silence = ProbeError::NoLeader);
+                world
+                    .unresponsive
+                    .values_mut()
+                    .for_each(|silence| *silence = ProbeError::NoLeader);
             }
             Mutation::LastReportBelieved => {
                 world.members.iter_mut().for_each(|member| member.supervisor_responded = true);
             }
-            Mutation::SilenceUnseen => world.hosts.iter_mut().for_each(|host| host.trouble = None),
+            Mutation::SilenceUnseen => world.hosts.iter_mut().for_each(|host| host.problem = None),
             Mutation::SilenceUnnamed => {
                 world
                     .hosts
                     .iter_mut()
-                    .flat_map(|host| &mut host.trouble)
+                    .flat_map(|host| &mut host.problem)
                     .for_each(|reason| *reason = "silent".into());
             }
             Mutation::ClientsForgotten => world.members.iter_mut().for_each(|member| member.returned = None),

@@ -62,7 +62,7 @@ impl Model {
         }
         self.trace_event(|| {
             let rule = rule
-                .map(|rule| format!("\n{:>11}rule {}: {}", "", rule.name, rule.why))
+                .map(|rule| format!("\n{:>11}rule {}: {}", "", rule.name, rule.reason))
                 .unwrap_or_default();
             format!("decided: {} {}{rule}", kinds(&decision), decision.reason())
         });
@@ -161,7 +161,7 @@ impl Model {
             self.pass_time(slice)?;
         }
         let mut members: Vec<Member> = Vec::with_capacity(self.members.len());
-        let mut silent = BTreeMap::new();
+        let mut unresponsive = BTreeMap::new();
         let none = || vec![None; self.members.len()];
         let reports = self.etcd.as_ref().map_or_else(none, |etcd| etcd.reports(&self.members));
         for (index, fresh) in reports.into_iter().enumerate() {
@@ -191,7 +191,7 @@ impl Model {
                 } else {
                     ProbeError::Unheard(String::new())
                 };
-                silent.insert(member.name.clone(), silence);
+                unresponsive.insert(member.name.clone(), silence);
             }
             let observed = self.through_fault(member, self.observe_member(member, report));
             let observed = self.through_kubelet(member, observed);
@@ -203,7 +203,7 @@ impl Model {
             lacks_service: false,
             plaintext_volumes: self.plaintext_volumes(),
             successor: None,
-            old: Vec::new(),
+            source_members: Vec::new(),
             backups: None,
             hosts: self.hosts(),
             auth: None,
@@ -219,7 +219,7 @@ impl Model {
             configurations: self.configurations.record.clone(),
             record: self.record.clone(),
             members,
-            silent,
+            unresponsive,
             missing_role: None,
             rejected_logins: [].into(),
             attempts: self.attempts.clone(),
@@ -279,8 +279,8 @@ impl Model {
 
     fn member_list(&mut self) -> Membership {
         let unknown = |reason: &str, unconfirmed_members| Membership::Unknown {
-            why: reason.into(),
-            hearsay: unconfirmed_members,
+            reason: reason.into(),
+            unconfirmed_members,
         };
         let Some(etcd) = self.etcd.as_ref().filter(|_| !self.is_cut_off()) else {
             return unknown("no member answers", Vec::new());

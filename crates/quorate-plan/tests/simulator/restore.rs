@@ -148,7 +148,7 @@ impl<'m> Run<'m> {
     fn observe(&mut self) -> Result<World, Violation> {
         let (mut world, _) = self.model.query()?;
         // In local mode, the command reads the member list from the databases of stopped members.
-        if let Membership::Unknown { hearsay: unconfirmed_members, .. } = &mut world.membership
+        if let Membership::Unknown { unconfirmed_members, .. } = &mut world.membership
             && world.platform == PlatformKind::Local
         {
             *unconfirmed_members = self.model.stored_members();
@@ -173,7 +173,7 @@ impl<'m> Run<'m> {
     fn obstacle(&self, new: &NewMember) -> Option<(Process, Option<Blocker>)> {
         let environment = &self.model.environment;
         let (template, _) = parse_pod(new.config.pod());
-        let blocked = |why: &str| Process::Blocked { why: why.into(), at: at(new.created) };
+        let blocked = |reason: &str| Process::Blocked { reason: reason.into(), at: at(new.created) };
 
         if new.is_pending {
             return Some((unschedulable(new.created), Some(Blocker::Unschedulable)));
@@ -188,9 +188,9 @@ impl<'m> Run<'m> {
             return Some((blocked("the data was written by a newer etcd"), None));
         }
         if !environment.can_run_options(&new.config.options) {
-            let last_words = "flag provided but not defined".into();
+            let log_tail = "flag provided but not defined".into();
             let failures = 1 + ((self.model.now - new.created) / 2_000).max(1).ilog2();
-            return Some((Process::Exited { at: at(self.model.now), failures, last_words }, None));
+            return Some((Process::Exited { at: at(self.model.now), failures, log_tail }, None));
         }
         None
     }
@@ -210,8 +210,8 @@ impl<'m> Run<'m> {
         let refusal = (new.started && self.is_refused()).then(|| "the store has no backup".to_owned());
         let (process, blocker) = match (self.obstacle(new), refusal) {
             (Some(obstacle), _) => obstacle,
-            (None, Some(why)) => {
-                (Process::Blocked { why: why.clone(), at: now }, Some(Blocker::RestoreRefused(why)))
+            (None, Some(reason)) => {
+                (Process::Blocked { reason: reason.clone(), at: now }, Some(Blocker::RestoreRefused(reason)))
             }
             (None, None) if new.started => (Process::Running { since: now }, None),
             (None, None) => (Process::NotStarted, None),

@@ -108,7 +108,7 @@ impl Model {
             SaveState::Taken { at: when } => SnapshotState::Taken { at: at(when) },
             SaveState::Running { .. } => SnapshotState::Running,
             SaveState::Failed { at: when } => {
-                SnapshotState::Failed { at: at(when), why: "it was cut off".into() }
+                SnapshotState::Failed { at: at(when), reason: "it was cut off".into() }
             }
         };
         let best = |to| self.snapshots.iter().filter(|snapshot| snapshot.to == to).min_by_key(rank);

@@ -55,7 +55,7 @@ pub fn check(model: &Model, world: &World, status: &ClusterStatus) -> Result<(),
     let noticed = |member: &SimMember| {
         model
             .machines
-            .of(member)
+            .for_member(member)
             .is_some_and(|machine| !machine.declared_lost && model.machines.noticed(machine, model.now))
     };
     let intact = !model.members.iter().any(dead);

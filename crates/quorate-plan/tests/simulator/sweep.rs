@@ -163,8 +163,8 @@ impl Cell {
 
     fn form(self, model: &mut Model) -> Result<(), Violation> {
         (model.faulty, model.full, model.slow_nodes) = (false, false, false);
-        model.policy.authority_life *= 1000;
-        model.policy.leaf_life *= 1000;
+        model.policy.ca_lifetime *= 1000;
+        model.policy.certificate_lifetime *= 1000;
         model.supervised = self.platform != PlatformKind::Local;
         model.desired.size =
             ClusterSize::new(if self.operation == Operation::ScaleIn { 5 } else { 3 }).unwrap();

@@ -19,7 +19,7 @@ use crate::{
 pub fn check_connectivity(model: &Model, etcd: &Etcd) -> Result<(), Violation> {
     for entry in etcd.entries.iter().filter(|entry| entry.url != UNMANAGED_PEER_URL) {
         let unresponsive =
-            members(model).find(|member| !member.transport.peer.listen.has(Scheme::of(&entry.url)));
+            members(model).find(|member| !member.transport.peer.listen.has(Scheme::from_url(&entry.url)));
         require(unresponsive.is_none(), "every listed URL has a scheme that all members have", || {
             format!(
                 "{} is listed, and {} has no such scheme",
@@ -104,7 +104,7 @@ pub fn dropped(
     all: impl Fn() -> String,
 ) -> Result<(), Violation> {
     let observed = model.observed_certificates();
-    let leaves = &observed.get(side).leaves;
+    let leaves = &observed.get(side).leaf_certificates;
     let signs = observed.get(side).issuer.as_ref() == Some(id);
     let left = signs || leaves.iter().any(|leaf| leaf.issuer == *id);
     require(!left, "nothing is left that it signed", &all)?;
@@ -114,7 +114,7 @@ pub fn dropped(
 
 /// Returns whether the policy's `has_propagated` time has passed since `since`.
 fn has_propagated(model: &Model, since: Timestamp) -> bool {
-    elapsed(since, at(model.now)) >= Policy::default().spread
+    elapsed(since, at(model.now)) >= Policy::default().propagation_delay
 }
 
 /// Checks that a member's TLS settings stay unchanged while the corresponding certificates are unusable.

@@ -50,8 +50,8 @@ pub fn stall(model: &mut Model, mutation: Option<Mutation>) -> Result<Option<Str
 /// obstacle outside Quorate that keeps a member from starting.
 fn with_lasting_faults(model: &mut Model) -> Result<(), Violation> {
     // Short-lived certificates would expire during every long wait.
-    model.policy.authority_life *= 1000;
-    model.policy.leaf_life *= 1000;
+    model.policy.ca_lifetime *= 1000;
+    model.policy.certificate_lifetime *= 1000;
     run::with_faults(model, None, Model::fault)?;
     model.faulty = false;
     let Some(reason) = stall(model, None)? else {

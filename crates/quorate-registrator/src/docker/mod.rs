@@ -89,14 +89,14 @@ pub(crate) enum EngineError {
     #[error("cannot set up TLS for Docker: {0}")]
     Certificates(String),
     /// A request failed or was rejected.
-    #[error("cannot {question} (Docker at {engine}): {why}")]
+    #[error("cannot {question} (Docker at {engine}): {reason}")]
     Failed {
         /// The failed action, worded to follow "cannot".
         question: String,
         /// The address of the container engine.
         engine: String,
         /// The cause.
-        why: String,
+        reason: String,
     },
 }
 
@@ -316,7 +316,7 @@ impl Engine {
             return EngineError::OldSocket(socket.display().to_string());
         }
 
-        EngineError::Failed { question: action.to_owned(), engine: self.connection.host.clone(), why: reason }
+        EngineError::Failed { question: action.to_owned(), engine: self.connection.host.clone(), reason }
     }
 }
 

@@ -27,7 +27,8 @@ pub(super) const NO_ADDRESS: &str = "-";
 pub(super) struct Identity {
     /// The host's name and address, and the kind of container engine.
     #[serde(skip)]
-    pub(super) place: String,
+    #[serde(rename = "place")]
+    pub(super) location: String,
     /// Whether this process is starting on the machine to which the address of its place is assigned.
     #[serde(skip)]
     pub(super) starts_at_address: bool,
@@ -48,19 +49,19 @@ pub(super) struct Identity {
 impl Identity {
     pub(super) fn parse(marker: &str) -> Self {
         let (place, details) = marker.rsplit_once(' ').unwrap_or((marker, ""));
-        Self { place: place.to_owned(), ..serde_json::from_str(details).unwrap_or_default() }
+        Self { location: place.to_owned(), ..serde_json::from_str(details).unwrap_or_default() }
     }
 
     pub(super) fn encode(&self) -> String {
-        format!("{} {}", self.place, serde_json::to_string(self).unwrap_or_default())
+        format!("{} {}", self.location, serde_json::to_string(self).unwrap_or_default())
     }
 
     pub(super) fn name(&self) -> &str {
-        self.place.split(' ').next().unwrap_or_default()
+        self.location.split(' ').next().unwrap_or_default()
     }
 
     pub(super) fn address(&self) -> Option<&str> {
-        self.place.split(' ').nth(1).filter(|address| *address != NO_ADDRESS)
+        self.location.split(' ').nth(1).filter(|address| *address != NO_ADDRESS)
     }
 
     pub(super) fn shares_run(&self, runs: &[u64]) -> bool {
@@ -77,7 +78,7 @@ impl Identity {
 
         // The oldest markers hold only the name.
         let is_same_place = self.name() == own.name()
-            && own.place.starts_with(&self.place)
+            && own.location.starts_with(&self.location)
             && (own.address().is_some() || runs.is_empty());
 
         // A clone has the same container and may have the same -ip, but that address is not assigned to it.
@@ -120,7 +121,7 @@ mod tests {
             (r#"h 10.0.0.1 Docker Engine {"runs":[9],"has_exited":true}"#, "h 10.0.0.2 Docker Engine", false),
             ("h 5e1f", "h 10.0.0.1 Docker Engine", true),
         ] {
-            let own = Identity { place: place.into(), ..Identity::default() };
+            let own = Identity { location: place.into(), ..Identity::default() };
             assert_eq!(Identity::parse(marker).is_on_engine_of(&own, &[1, 2]), is_same, "{marker}, {place}");
             assert_eq!(Identity::parse(&own.encode()), own);
         }
@@ -143,7 +144,8 @@ mod tests {
             ("another engine on the host", "h 10.0.0.1 Docker", true, Some("b"), [8, 9], false),
         ] {
             let container = container.map(str::to_owned);
-            let own = Identity { place: place.into(), starts_at_address, container, ..Identity::default() };
+            let own =
+                Identity { location: place.into(), starts_at_address, container, ..Identity::default() };
             assert_eq!(marker.is_on_engine_of(&own, &runs), is_same, "{case}");
         }
     }

@@ -69,7 +69,7 @@ pub(super) async fn scan_markers(
 /// This process's view of the marker key.
 pub(super) struct Marker {
     pub(super) key: String,
-    pub(super) own: Identity,
+    pub(super) identity: Identity,
     /// All runs on this process's engine.
     pub(super) runs: Vec<u64>,
     /// The lease TTL.
@@ -86,7 +86,7 @@ pub(super) struct Marker {
     /// When this process last detected another registrator that maintains the same keys.
     duplicate_seen_at: Option<Instant>,
     /// When this process last detected a registrator of another engine, and how long that stays relevant.
-    rival: Option<(Instant, Duration)>,
+    competitor: Option<(Instant, Duration)>,
     /// Whether a registrator of another engine has defended the host name against this process.
     is_refused: bool,
     /// The number of disruptions at the last check.
@@ -108,7 +108,7 @@ impl Marker {
     pub(super) fn new(id: i64, time: Duration) -> Self {
         Self {
             key: marker_key(id),
-            own: Identity { instance: uuid::Uuid::new_v4().to_string(), ..Identity::default() },
+            identity: Identity { instance: uuid::Uuid::new_v4().to_string(), ..Identity::default() },
             runs: Vec::new(),
             ttl: time,
             is_denied: false,
@@ -116,7 +116,7 @@ impl Marker {
             follows_unrecorded: false,
             revision: None,
             duplicate_seen_at: None,
-            rival: None,
+            competitor: None,
             is_refused: false,
             disruptions: 0,
         }
@@ -127,7 +127,7 @@ impl Marker {
     /// # Errors
     /// Returns an error if a registrator of another engine holds the host name.
     pub(super) async fn claim(&mut self, store: &mut Store, lease: i64) -> Result<(), CallError> {
-        self.own.response_time = Some(MAX_RESPONSE_TIME.min(self.ttl / 2));
+        self.identity.response_time = Some(MAX_RESPONSE_TIME.min(self.ttl / 2));
         let result = match self.revision {
             None => self.acquire(store, lease).await.map(|()| Finding::Nothing),
             Some(_) => self.restore(store, lease).await,
@@ -135,7 +135,7 @@ impl Marker {
 
         // From now on, only a clone can write a marker with this process's container ID.
         if self.revision.is_some() {
-            self.own.starts_at_address = false;
+            self.identity.starts_at_address = false;
         }
 
         self.tolerate(result).map(drop)
@@ -157,7 +157,7 @@ impl Marker {
 
             // This process's write counts even if its response was lost.
             if let Some(own) = &other
-                && own.instance == self.own.instance
+                && own.instance == self.identity.instance
             {
                 if !own.is_waiting {
                     self.revision = Some(expects);
@@ -192,7 +192,8 @@ impl Marker {
                     }
                 }
                 _ => {
-                    self.revision = store.swap(&self.key, expects, Some(&self.own.encode()), lease).await?;
+                    self.revision =
+                        store.swap(&self.key, expects, Some(&self.identity.encode()), lease).await?;
                     if self.revision.is_some() {
                         return Ok(());
                     }
@@ -212,13 +213,13 @@ impl Marker {
     ) -> Result<Option<Duration>, CallError> {
         let time = self.response_time(other);
         tracing::info!(
-            other = other.place,
+            other = other.location,
             seconds = time.as_secs(),
             "waiting to see whether this host name is still in use, because its marker may be from \
              before a reboot or from another machine"
         );
 
-        let own = Identity { is_waiting: true, response_time: Some(time), ..self.own.clone() };
+        let own = Identity { is_waiting: true, response_time: Some(time), ..self.identity.clone() };
         match store.swap(&self.key, expects, Some(&own.encode()), lease).await {
             Ok(Some(_)) => Ok(Some(time)),
             Ok(None) => Ok(None),
@@ -232,7 +233,7 @@ impl Marker {
         let message = format!(
             "another registrator with different containers uses the same host name (other: {:?}, this: {:?}); \
              give each a unique name with -host-name",
-            holder.place, self.own.place
+            holder.location, self.identity.location
         );
         CallError::other("register this host", &store.endpoint(), message)
     }
@@ -253,7 +254,7 @@ impl Marker {
         let was_disrupted = self.disruptions != disruptions;
         self.disruptions = disruptions;
 
-        let Some((seen_at, lifetime)) = &mut self.rival else {
+        let Some((seen_at, lifetime)) = &mut self.competitor else {
             return;
         };
 
@@ -262,12 +263,12 @@ impl Marker {
             *seen_at = Instant::now();
         }
         if seen_at.elapsed() >= *lifetime {
-            self.rival = None;
+            self.competitor = None;
         }
     }
 
     async fn restore(&mut self, store: &mut Store, lease: i64) -> Result<Finding, CallError> {
-        let text = self.own.encode();
+        let text = self.identity.encode();
         let mut finding = Finding::Nothing;
 
         for is_retry in [false, true, true] {
@@ -286,7 +287,7 @@ impl Marker {
             store.metrics.twin(other.is_some() && !is_rolled_back);
             if let Some(other) = other {
                 if self.is_foreign(&other) && !other.is_waiting {
-                    self.rival = Some((Instant::now(), self.response_time(&other).saturating_mul(2)));
+                    self.competitor = Some((Instant::now(), self.response_time(&other).saturating_mul(2)));
                 }
                 if !is_rolled_back {
                     self.report_duplicate(&other, lease);
@@ -311,7 +312,7 @@ impl Marker {
 
     /// Returns whether a marker is from another process that runs while this one holds the host name.
     fn is_concurrent(&self, other: &Identity) -> bool {
-        self.revision.is_some() && other.instance != self.own.instance && !other.has_exited
+        self.revision.is_some() && other.instance != self.identity.instance && !other.has_exited
     }
 
     fn report_duplicate(&mut self, other: &Identity, lease: i64) {
@@ -320,8 +321,8 @@ impl Marker {
         }
 
         tracing::error!(
-            other = other.place,
-            this = self.own.place,
+            other = other.location,
+            this = self.identity.location,
             "another registrator is running for this host; stop either one, or give each host a unique name \
              with -host-name"
         );
@@ -349,7 +350,7 @@ impl Marker {
 
                 let had_access = self.revision.is_some();
                 self.is_denied = true;
-                self.rival = None;
+                self.competitor = None;
                 self.revision = None;
 
                 if had_access {
@@ -366,11 +367,11 @@ impl Marker {
     /// Returns whether a registrator of another engine may be writing keys under this host's name. That
     /// happens if it started while this process could not reach etcd.
     pub(super) fn has_rival(&self) -> bool {
-        self.rival.is_some()
+        self.competitor.is_some()
     }
 
     fn is_foreign(&self, other: &Identity) -> bool {
-        !other.is_on_engine_of(&self.own, &self.runs)
+        !other.is_on_engine_of(&self.identity, &self.runs)
     }
 
     fn response_time(&self, other: &Identity) -> Duration {
@@ -389,8 +390,11 @@ impl Marker {
             return Ok(());
         };
 
-        self.own.has_exited = true;
-        store.swap(&self.key, revision, Some(&self.own.encode()), lease).await.map(drop)
+        self.identity.has_exited = true;
+        store
+            .swap(&self.key, revision, Some(&self.identity.encode()), lease)
+            .await
+            .map(drop)
     }
 
     /// Deletes the marker regardless of its writer, because a running registrator writes it again. Returns
@@ -400,7 +404,7 @@ impl Marker {
         match previous_value.map(|value| value.as_deref().map(Identity::parse)) {
             // Any other registrator has already shut down.
             Ok(None) => false,
-            Ok(Some(last)) if last.instance != self.own.instance => {
+            Ok(Some(last)) if last.instance != self.identity.instance => {
                 self.is_concurrent(&last) && self.maintains_keys(&last, lease)
             }
             // A recently detected registrator may be running even though it was not the last to write.

@@ -85,9 +85,9 @@ impl Predecessors {
                 return;
             }
 
-            if other.is_on_engine_of(&marker.own, &marker.runs) {
+            if other.is_on_engine_of(&marker.identity, &marker.runs) {
                 self.candidates.push((id, Probe::Unsent));
-            } else if other.address().is_some() && other.address() == marker.own.address() {
+            } else if other.address().is_some() && other.address() == marker.identity.address() {
                 log_unproven(&other, state.lease);
             }
         });
@@ -122,7 +122,7 @@ impl Predecessors {
 
             // The keys under the name of a waiting registrator may belong to another engine.
             let other = Identity::parse(&state.value);
-            if !other.is_on_engine_of(&marker.own, &marker.runs) || other.is_waiting {
+            if !other.is_on_engine_of(&marker.identity, &marker.runs) || other.is_waiting {
                 *probe = Probe::Closed;
                 continue;
             }
@@ -150,8 +150,12 @@ impl Predecessors {
                     }
                 }
                 Probe::Sent { revision, .. } if revision != state.revision => {
-                    tracing::info!(other = other.place, "another registrator shares this container engine");
-                    let is_replaced = is_short_id(other.name()) && other.address() == marker.own.address();
+                    tracing::info!(
+                        other = other.location,
+                        "another registrator shares this container engine"
+                    );
+                    let is_replaced =
+                        is_short_id(other.name()) && other.address() == marker.identity.address();
                     *probe = if is_replaced { Probe::Answered } else { Probe::Closed };
                 }
                 Probe::Sent { .. } | Probe::Answered | Probe::Closed => {}
@@ -177,12 +181,12 @@ fn log_unproven(other: &Identity, lease: i64) {
                    nothing shows that it used this container engine";
     if lease == 0 {
         tracing::warn!(
-            other = other.place,
+            other = other.location,
             "{message}; they never expire, so if they are this host's, set -host-name={} to take \
              them over",
             printable(other.name())
         );
     } else {
-        tracing::info!(other = other.place, "{message}");
+        tracing::info!(other = other.location, "{message}");
     }
 }

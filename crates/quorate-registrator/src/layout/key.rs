@@ -34,8 +34,11 @@ impl Prefix {
     /// # Errors
     /// Returns an error if the key would escape the prefix, contain no ID, or be too long.
     pub fn key(&self, name: &str, id: &str) -> Result<String, BadKey> {
-        let parts =
-            normalize(name, id).map_err(|why| BadKey::Outside { name: quoted(name), id: quoted(id), why })?;
+        let parts = normalize(name, id).map_err(|reason| BadKey::Outside {
+            name: quoted(name),
+            id: quoted(id),
+            reason,
+        })?;
 
         let mut key = self.0.clone();
         for (index, part) in parts.iter().enumerate() {
@@ -65,14 +68,14 @@ const KEY_LIMIT: usize = 4096;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadKey {
     /// The key would escape the prefix or contain no ID.
-    #[error("invalid service name {name} or ID {id}: {why}")]
+    #[error("invalid service name {name} or ID {id}: {reason}")]
     Outside {
         /// The service name, quoted and truncated.
         name: String,
         /// The service ID, quoted and truncated.
         id: String,
         /// The cause.
-        why: &'static str,
+        reason: &'static str,
     },
     /// The key is too long.
     #[error("the key for service {name} is too long: {bytes} bytes, and the limit is 4096")]

@@ -419,14 +419,14 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         match (due, &result) {
             (
                 DueBackup::Scheduled(_) | DueBackup::Retry { .. },
-                Ok(Outcome { place: location, older, .. }),
+                Ok(Outcome { location, retention_summary, .. }),
             ) => {
-                info!(location, retention = older, "created and verified a scheduled backup");
+                info!(location, retention = retention_summary, "created and verified a scheduled backup");
             }
             (DueBackup::Scheduled(_) | DueBackup::Retry { .. }, Err(error)) => {
                 error!(%error, "scheduled backup failed")
             }
-            (DueBackup::Repair, Ok(Outcome { place: location, .. })) => {
+            (DueBackup::Repair, Ok(Outcome { location, .. })) => {
                 info!(
                     location,
                     "created and verified a backup, because the last one was not enough for a restore"
@@ -435,7 +435,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             (DueBackup::Repair, Err(error)) => {
                 error!(%error, "a restore might fail, and a new backup has failed")
             }
-            (DueBackup::Extra { .. }, Ok(Outcome { place: location, .. })) => {
+            (DueBackup::Extra { .. }, Ok(Outcome { location, .. })) => {
                 let revisions = backlog.map(|backlog| backlog.revisions());
                 let bytes = backlog.and_then(|backlog| backlog.bytes);
                 info!(location, revisions, bytes, "created and verified an extra backup");

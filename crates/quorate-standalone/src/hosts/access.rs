@@ -17,7 +17,7 @@ use crate::{
 
 impl ClusterAccess for Admin {
     async fn read_record(&self) -> Result<RecordFile, HostsError> {
-        Ok(self.survey().await?.replica.register.cluster)
+        Ok(self.survey().await?.replica.state.cluster)
     }
 
     async fn observed(&self) -> Result<Observed, HostsError> {
@@ -25,7 +25,7 @@ impl ClusterAccess for Admin {
     }
 
     fn etcd(&self, Member { version, .. }: &Member) -> Result<PathBuf, HostsError> {
-        self.folder.binaries().compatible(*version).map(PathBuf::from).ok_or_else(|| {
+        self.dir.binaries().compatible(*version).map(PathBuf::from).ok_or_else(|| {
             HostsError::Failed(format!(
                 "no etcd {version} binary is known for this cluster directory; add one with \
                  `quorate up --etcd PATH`, or run this command on a host"
@@ -34,15 +34,15 @@ impl ClusterAccess for Admin {
     }
 
     fn scratch(&self) -> PathBuf {
-        self.folder.scratch()
+        self.dir.scratch()
     }
 
     async fn check_store(&self, store: &BackupStore) -> Result<(), HostsError> {
-        self.check_share(&self.survey().await?.replica.register, store).await
+        self.check_share(&self.survey().await?.replica.state, store).await
     }
 
     async fn edit_backups(&self, edit: impl FnOnce(&mut BackupsFile)) -> Result<(), HostsError> {
-        let mut backups = self.survey().await?.replica.register.backups;
+        let mut backups = self.survey().await?.replica.state.backups;
         edit(&mut backups);
         self.request_change(ChangeRequest::Backups(backups)).await.map(drop)
     }
@@ -56,7 +56,7 @@ impl BackupAccess for Admin {
 
 /// Returns the protection of a cluster on hosts.
 pub(super) fn replica_protection(replica: &Replica) -> Result<Protection, HostsError> {
-    let state = &replica.register;
+    let state = &replica.state;
 
     // The UID alone would not do, because it is in etcd and so in every unencrypted backup. With a rotated password,
     // the cluster would no longer recognize its timeline.

@@ -120,7 +120,7 @@ impl ChangeRequest {
 
 fn request_restart(state: &mut StoredState, name: &MemberName) -> Result<()> {
     let member = state.member_mut(name)?;
-    if member.by_hand.is_some() {
+    if member.manual_peer_url.is_some() {
         return Err(HostsError::Refused(format!(
             "cannot restart {name}: it was started manually, so no agent manages it"
         )));
@@ -259,7 +259,7 @@ fn check_drain(state: &StoredState, name: &str) -> Result<()> {
     let Some(member) = state.member_on(state.host(name)?) else {
         return Ok(());
     };
-    if member.by_hand.is_some() {
+    if member.manual_peer_url.is_some() {
         return refused(format!("no agent manages {}, which was started manually", member.name));
     }
     if state.cluster.spec.paused {

@@ -44,7 +44,7 @@ impl fmt::Display for Change {
 }
 
 /// Returns the changes from the accepted spec and users to `spec` and `users`.
-pub fn of_spec(before: &RecordFile, spec: &EtcdClusterSpec, users: &UserSpecs) -> Vec<Change> {
+pub fn to_spec(before: &RecordFile, spec: &EtcdClusterSpec, users: &UserSpecs) -> Vec<Change> {
     let mut changes = field_changes(&spec_fields(&before.spec), &spec_fields(spec));
     changes.extend(differences(&before.users, users).map(|(name, old, new)| {
         let (description, risk) = match (old, new) {
@@ -80,7 +80,7 @@ fn field_change(path: &str, old: &str, new: &str) -> Change {
 }
 
 /// Returns the changes to the users' passwords and file names. No password is shown.
-pub fn of_logins(before: &Logins, logins: &Logins) -> Vec<Change> {
+pub fn to_logins(before: &Logins, logins: &Logins) -> Vec<Change> {
     logins
         .differences(before)
         .into_iter()
@@ -101,7 +101,7 @@ fn risk(path: &str, old: &str, new: &str) -> Option<&'static str> {
 }
 
 /// Returns the changes to the hosts. `hosts` must be [completed](HostSpec::completed).
-pub fn of_hosts(state: &StoredState, hosts: &[HostSpec], settings: &HostSettings) -> Vec<Change> {
+pub fn to_hosts(state: &StoredState, hosts: &[HostSpec], settings: &HostSettings) -> Vec<Change> {
     let mut changes: Vec<_> = hosts.iter().flat_map(|host| host_changes(state, host)).collect();
 
     if settings.require_client_certificates && state.has_optional_client_certificates() {

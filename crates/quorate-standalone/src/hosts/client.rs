@@ -43,8 +43,8 @@ pub(super) type ReportResult = std::result::Result<(Report, SignedDuration), Cal
 #[derive(Debug, Clone, thiserror::Error)]
 pub(super) enum CallError {
     /// The agent did not respond.
-    #[error("cannot reach the agent on {host} at {socket}: {why}")]
-    Unreachable { host: String, socket: String, why: String },
+    #[error("cannot reach the agent on {host} at {socket}: {reason}")]
+    Unreachable { host: String, socket: String, reason: String },
     /// The agent responded with a report that cannot be used, so nothing is known about its host.
     #[error(
         "the agent on {host} is too old for this version of Quorate: upgrade it with `quorate up`, or upgrade its \
@@ -71,7 +71,7 @@ pub(super) struct Agents {
     pub authority: AgentAuthority,
     http: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     /// The error of each socket whose last request timed out.
-    silent: Arc<Mutex<BTreeMap<String, String>>>,
+    unresponsive: Arc<Mutex<BTreeMap<String, String>>>,
 }
 
 impl Agents {
@@ -84,7 +84,7 @@ impl Agents {
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_timer(TokioTimer::new());
 
-        Ok(Self { authority, http: http.build(connector), silent: Arc::default() })
+        Ok(Self { authority, http: http.build(connector), unresponsive: Arc::default() })
     }
 
     pub(crate) async fn request<T: DeserializeOwned>(&self, host: &HostSpec, request: &Request) -> Result<T> {
@@ -104,7 +104,7 @@ impl Agents {
             post.await
         };
 
-        let response = response.map_err(|why| unreachable(host, why))?;
+        let response = response.map_err(|reason| unreachable(host, reason))?;
         let result: Result<T> = serde_json::from_slice(&response).map_err(HostsError::from)?;
         Ok(result?)
     }
@@ -124,19 +124,19 @@ impl Agents {
             return response;
         }
 
-        let last_error = self.silent.lock().get(&socket(host)).cloned();
+        let last_error = self.unresponsive.lock().get(&socket(host)).cloned();
         Err(last_error.unwrap_or_else(|| no_response(BRIEF_WAIT)))
     }
 
     /// Uploads the part of a snapshot that starts at `offset`.
     pub(crate) async fn send(&self, host: &HostSpec, offset: u64, part: Vec<u8>) -> Result<()> {
         let response = self.post(host, &format!("{PARTS}{offset}"), part, PART_TIMEOUT).await;
-        serde_json::from_slice(&response.map_err(|why| unreachable(host, why))?)?
+        serde_json::from_slice(&response.map_err(|reason| unreachable(host, reason))?)?
     }
 
     /// Returns whether the last request to a host timed out.
     pub(crate) fn is_silent(&self, host: &HostSpec) -> bool {
-        self.silent.lock().contains_key(&socket(host))
+        self.unresponsive.lock().contains_key(&socket(host))
     }
 
     pub(crate) async fn order(&self, host: &HostEntry, replica: &Replica, order: Order) -> ReportResult {
@@ -146,7 +146,7 @@ impl Agents {
 
     /// Sends the same order to all hosts concurrently.
     pub(crate) async fn order_all(&self, replica: &Replica, order: Order) -> Vec<ReportResult> {
-        let hosts = &replica.register.hosts;
+        let hosts = &replica.state.hosts;
         join_all(hosts.iter().map(|host| self.order(host, replica, order.clone()))).await
     }
 
@@ -158,13 +158,13 @@ impl Agents {
     /// Returns the newest cluster state among `replica` and the copies on its hosts.
     /// A takeover and the start of a member wait for this, so no host gets more than [`BRIEF_WAIT`].
     pub(crate) async fn newest(&self, replica: Replica) -> Replica {
-        let requests = replica.register.hosts.iter().map(|host| self.fetch_replica(&host.spec));
+        let requests = replica.state.hosts.iter().map(|host| self.fetch_replica(&host.spec));
         join_all(requests).await.into_iter().flatten().fold(replica, Replica::merged)
     }
 
     async fn fetch_replica(&self, host: &HostSpec) -> Option<Replica> {
-        let Ok(response) = timeout(BRIEF_WAIT, self.request::<AgentView>(host, &Request::Known)).await else {
-            self.silent
+        let Ok(response) = timeout(BRIEF_WAIT, self.request::<AgentView>(host, &Request::View)).await else {
+            self.unresponsive
                 .lock()
                 .entry(socket(host))
                 .or_insert_with(|| no_response(BRIEF_WAIT));
@@ -217,7 +217,7 @@ impl Agents {
     ) -> impl Future<Output = std::result::Result<Bytes, String>> + use<> {
         let socket = socket(host);
         let http = self.http.clone();
-        let silent = Arc::clone(&self.silent);
+        let silent = Arc::clone(&self.unresponsive);
 
         let request = hyper::Request::post(format!("https://{socket}{path}")).body(Full::from(body));
         let exchange = Box::pin(async move {
@@ -239,8 +239,8 @@ impl Agents {
             };
 
             match &response {
-                Err(why) if is_off || start.elapsed() >= BRIEF_WAIT => {
-                    silent.lock().insert(socket, why.clone())
+                Err(reason) if is_off || start.elapsed() >= BRIEF_WAIT => {
+                    silent.lock().insert(socket, reason.clone())
                 }
                 _ => silent.lock().remove(&socket),
             };
@@ -260,8 +260,8 @@ pub(super) fn socket(host: &HostSpec) -> String {
     host.socket(agent_port(host.port))
 }
 
-fn unreachable(host: &HostSpec, why: String) -> CallError {
-    CallError::Unreachable { host: host.name.clone(), socket: socket(host), why }
+fn unreachable(host: &HostSpec, reason: String) -> CallError {
+    CallError::Unreachable { host: host.name.clone(), socket: socket(host), reason }
 }
 
 fn no_response(deadline: Duration) -> String {

@@ -102,7 +102,7 @@ impl Election {
         placed.sort_by_key(|(member, _)| (member.draining.is_some(), member.agent != *own_id));
         let endpoints = placed
             .iter()
-            .map(|(member, host)| state.site(&host.spec).endpoint(&member.recipe.transport));
+            .map(|(member, host)| state.site(&host.spec).endpoint(&member.template.transport));
         let join_endpoints = state
             .cluster
             .record

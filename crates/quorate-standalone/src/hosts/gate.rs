@@ -20,7 +20,7 @@ use crate::error::{HostsError, Result};
 
 /// Observes the hosts once without changing anything on them.
 pub(super) async fn probe(agents: &Agents, replica: &Replica) -> Result<Observed> {
-    let reports = agents.reports(&replica.register).await;
+    let reports = agents.reports(&replica.state).await;
     let credentials = observe::credentials(replica, &OperatorCredentials::default())?;
     observe::observed(replica, &reports, credentials, Timestamp::now())
 }
@@ -54,7 +54,7 @@ fn is_taken_down(name: &MemberName, old_host: &HostEntry, before: &StoredState, 
 /// Checks with the current health that the cluster keeps its quorum without `members`. The members of drained hosts
 /// count as down, even if they still run.
 pub(super) async fn check(agents: &Agents, replica: &Replica, members: &[MemberName]) -> Result<()> {
-    let state = &replica.register;
+    let state = &replica.state;
     if members.is_empty() || state.cluster.record.cluster_id.is_none() {
         return Ok(());
     }

@@ -121,7 +121,7 @@ impl HostDir {
         let replica: Replica = serde_json::from_str(&text)
             .map_err(|error| invalid(format!("cannot parse line {}", error.line())))?;
 
-        match replica.register.format {
+        match replica.state.format {
             FORMAT => Ok(Some(replica)),
             other => Err(invalid(format!("format {other} requires a newer version of Quorate")).into()),
         }

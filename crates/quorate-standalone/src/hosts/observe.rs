@@ -43,7 +43,7 @@ pub(super) fn credentials(replica: &Replica, credentials: &OperatorCredentials) 
     let identities = Sides::each(|side| OperatorIdentity::Signed(Box::new(replica.authorities(side))));
     Ok(Credentials {
         login: replica.login(),
-        ..credentials.credentials(&identities, &Sides::default(), Policy::default().leaf_life)?
+        ..credentials.credentials(&identities, &Sides::default(), Policy::default().certificate_lifetime)?
     })
 }
 
@@ -54,7 +54,7 @@ pub(super) fn observed(
     credentials: Credentials,
     now: Timestamp,
 ) -> Result<Observed> {
-    let stored_state = &replica.register;
+    let stored_state = &replica.state;
     let mut desired = desired(stored_state, reports)?;
     let certificates = Sides::each(|side| replica.authorities(side).observed());
     desired.ca_changes = Sides::each(|side| stored_state.ca_change(side, certificates.get(side)));
@@ -131,7 +131,7 @@ fn add_member(
     let mut observation = member_from_report(state, member, host, response, problem, now);
     let mut endpoint = state.site(&host.spec).endpoint(&observation.transport);
 
-    if let Some(peer_url) = &member.by_hand {
+    if let Some(peer_url) = &member.manual_peer_url {
         // The options of a manually started member can be neither read nor changed.
         let assumed = configuration::assumed(
             &observed.desired,
@@ -145,7 +145,7 @@ fn add_member(
         observation.misplaced = Some("it was started manually".into());
         observation.keeps_address = true;
         endpoint.metrics_url = None;
-    } else if observation.data.started && (!member.started || observation.template() != member.recipe) {
+    } else if observation.data.started && (!member.started || observation.template() != member.template) {
         observed.first_starts.push(observation.name.clone());
     }
 
@@ -165,14 +165,14 @@ fn add_snapshots_and_certificates(
 
     for side in Side::ALL {
         let certificates = observed.certificates.get_mut(side);
-        for leaf in report.leaves.get(side) {
+        for leaf in report.leaf_certificates.get(side) {
             certificates
-                .leaves
+                .leaf_certificates
                 .push(Leaf { since: to_local_time(leaf.since, ahead), ..leaf.clone() });
         }
         if let Some(fault) = report.certificate_faults.get(side) {
             certificates
-                .shortcoming
+                .defect
                 .get_or_insert_with(|| format!("{}: {fault}", host.spec.name));
         }
     }
@@ -205,14 +205,14 @@ fn user_cas(state: &StoredState, desired: &Desired) -> BTreeSet<AuthorityId> {
 
 /// Returns the desired state for the accepted spec.
 pub(super) fn desired(state: &StoredState, reports: &[ReportResult]) -> Result<Desired> {
-    let transports: Vec<_> = state.members.iter().map(|member| member.recipe.transport.clone()).collect();
+    let transports: Vec<_> = state.members.iter().map(|member| member.template.transport.clone()).collect();
     let mut desired = effective_spec(&state.cluster, &transports, state.cluster.configurations.security)
         .map_err(HostsError::Failed)?;
 
     if state.has_manual_members() {
         // Manually started members cannot follow a change of TLS, so it waits until they have been replaced.
         desired.tls = Sides::each(|side| {
-            if *state.secured.get(side) {
+            if *state.uses_tls.get(side) {
                 Source::Given
             } else {
                 Source::None
@@ -267,7 +267,7 @@ fn host(state: &StoredState, entry: &HostEntry, response: &ReportResult, desired
         zone: entry.spec.zone.clone().unwrap_or_default(),
         occupied: state.member_on(entry).is_some(),
         leaving: entry.leaving,
-        trouble: problem(state, entry, response, desired),
+        problem: problem(state, entry, response, desired),
     }
 }
 
@@ -294,7 +294,7 @@ fn problem(
         Err(error) => return Some(error.to_string()),
     };
 
-    if let Some(reason) = &report.trouble {
+    if let Some(reason) = &report.problem {
         return Some(format!("{name}: {reason}"));
     }
 
@@ -310,7 +310,7 @@ fn problem(
     let version = state
         .members
         .iter()
-        .map(|member| member.recipe.version)
+        .map(|member| member.template.version)
         .min()
         .unwrap_or(desired);
     if !report.versions.contains(&version) {
@@ -350,7 +350,7 @@ fn member_from_report(
         ),
         // Such an agent carries out orders, so it may have started a member that is not recorded as started.
         (Err(error @ CallError::TooOld { .. }), _) if !member.started => (
-            Process::Blocked { why: error.to_string(), at: now },
+            Process::Blocked { reason: error.to_string(), at: now },
             Data { started: false, contents: Contents::Unreadable(error.to_string()) },
             Resources::default(),
         ),
@@ -380,9 +380,9 @@ fn member_from_report(
         None
     };
 
-    let (template, drift) = match (report, member_report.and_then(|reported| reported.made.clone())) {
+    let (template, drift) = match (report, member_report.and_then(|reported| reported.config.clone())) {
         (Some(report), Some((template, address))) => (template, drift(&site, address, &report.network)),
-        _ => (member.recipe.clone(), None),
+        _ => (member.template.clone(), None),
     };
     let mut peer_urls = site.urls(Side::Peer, template.transport.peer.listen).into_iter();
 
@@ -437,7 +437,7 @@ fn assumed_state(member: &MemberEntry, host: &str, problem: Option<String>) -> (
     }
 
     let reason = problem.unwrap_or_else(|| format!("{host} is still creating the member's directory"));
-    (Process::Blocked { why: reason, at: member.created }, Data::known(false, false))
+    (Process::Blocked { reason, at: member.created }, Data::known(false, false))
 }
 
 /// Returns how the reported address and network settings of a member differ from the desired `site`.

@@ -58,7 +58,7 @@ impl NewCas {
             }
 
             let files = access.authorities(side)?;
-            let given = Authorities::of(&files).observed();
+            let given = Authorities::from_entries(&files).observed();
             if given.issuer.as_ref().is_some_and(|id| state.was_ca_replaced(side, id)) {
                 note(&format!("the {side} CA in tls.folder is ignored, because it was replaced earlier"));
             } else if given.authorities != state.lasting_cas(side).authorities {
@@ -79,7 +79,7 @@ impl NewCas {
     /// Describes the replacements.
     pub fn changes(&self) -> impl Iterator<Item = Change> {
         Side::ALL.into_iter().filter_map(|side| {
-            let authorities = Authorities::of(self.0.get(side).as_ref()?);
+            let authorities = Authorities::from_entries(self.0.get(side).as_ref()?);
             let ca = authorities.issuer()?.facts();
             let text = format!("{side} CA: {} ({:?}) from tls.folder", ca.id, ca.common_name);
             Some(Change { text, risk: Some("replaces the trusted CAs") })
@@ -97,7 +97,7 @@ pub fn check_issuers(
     hosts: &[HostSpec],
     spec: &EtcdClusterSpec,
 ) -> Result<()> {
-    let state = &replica.register;
+    let state = &replica.state;
     let unlisted = state
         .hosts
         .iter()
@@ -107,7 +107,7 @@ pub fn check_issuers(
 
     for side in Side::ALL {
         let cas = match new.0.get(side) {
-            Some(files) => Authorities::of(files),
+            Some(files) => Authorities::from_entries(files),
             None if is_plaintext_only(state, side) => continue,
             None => replica.authorities(side),
         };
@@ -127,7 +127,7 @@ fn is_plaintext_only(state: &StoredState, side: Side) -> bool {
         && state
             .members
             .iter()
-            .all(|member| member.recipe.transport.get(side).listen == Listen::Plain)
+            .all(|member| member.template.transport.get(side).listen == Listen::Plain)
 }
 
 /// Checks that the newest of `cas` can issue a working certificate for `names`.
@@ -151,7 +151,7 @@ fn check_issuer(state: &StoredState, side: Side, cas: &Authorities, names: Vec<S
 
     let request = Request { common_name: state.cluster.name.clone(), names };
     let now = Timestamp::now();
-    let trial = issuer.issue(&request, now, Policy::default().leaf_life)?;
+    let trial = issuer.issue(&request, now, Policy::default().certificate_lifetime)?;
     let usages = usages(side, state.has_optional_client_certificates());
     verify_strictly(&trial.certificate, issuer.certificate(), usages, now)
         .map_err(|rejection| refused(rejection.to_string()))?;
@@ -185,7 +185,7 @@ fn check_replaceable(state: &StoredState) -> Result<()> {
 impl StoredState {
     /// Returns the trusted CAs. The last one issues certificates, or is about to.
     fn cas(&self, side: Side) -> Certificates {
-        Authorities::of(self.authorities.get(side)).observed()
+        Authorities::from_entries(self.authorities.get(side)).observed()
     }
 
     /// Returns the trusted CAs that are not being replaced.
@@ -230,7 +230,7 @@ impl Replica {
     pub fn import_cas(&mut self, access: &Access, now: Timestamp) -> Result<()> {
         for side in Side::ALL.into_iter().filter(|side| access.has_ca(*side)) {
             let files = access.authorities(side)?;
-            check_validity(side, &Authorities::of(&files).observed(), now)?;
+            check_validity(side, &Authorities::from_entries(&files).observed(), now)?;
             self.add_own_cas(side, files);
         }
         Ok(())
@@ -238,7 +238,7 @@ impl Replica {
 
     /// Begins to replace the CAs. The current CA issues certificates until the members trust the new ones.
     pub(super) fn replace_cas(&mut self, new: &NewCas, now: Timestamp) -> Result<()> {
-        check_replaceable(&self.register)?;
+        check_replaceable(&self.state)?;
 
         for side in Side::ALL {
             let Some(files) = new.0.get(side) else {
@@ -246,7 +246,7 @@ impl Replica {
             };
 
             let before = self.authorities(side).observed();
-            let given = Authorities::of(files).observed();
+            let given = Authorities::from_entries(files).observed();
             let retiring = &before.trusted() - &given.trusted();
             let issuer = given
                 .issuer
@@ -254,19 +254,19 @@ impl Replica {
 
             self.add_own_cas(side, files.clone());
             self.change_authorities(side, Authorities::appointing(before.issuer.as_ref().unwrap_or(&issuer)));
-            *self.register.extras.ca_replacements.get_mut(side) =
+            *self.state.extras.ca_replacements.get_mut(side) =
                 Some(CaReplacement { issuer, retiring, since: now });
         }
 
         // An earlier request for a rotation would replace the user's CA with a managed one.
-        self.register.rotate = None;
-        self.register.cluster.generation += 1;
+        self.state.rotate = None;
+        self.state.cluster.generation += 1;
         Ok(())
     }
 
     fn add_own_cas(&mut self, side: Side, files: CaFiles) {
-        let ids = Authorities::of(&files).observed().trusted();
-        self.register.extras.own_cas.extend(ids);
+        let ids = Authorities::from_entries(&files).observed().trusted();
+        self.state.extras.own_cas.extend(ids);
         self.change_authorities(side, files.into_iter().map(|(name, text)| (name, Some(text))).collect());
     }
 }

@@ -77,7 +77,7 @@ impl Replica {
         let Some(old) = self.password.clone().filter(|old| old.fingerprint() == replaced) else {
             return Ok(());
         };
-        let state = &mut self.register;
+        let state = &mut self.state;
         if let Some(reason) = state.rotation_obstacle(agent_ca) {
             return Err(HostsError::Refused(format!("cannot rotate the admin password: {reason}")));
         }
@@ -113,7 +113,7 @@ impl Replica {
 
     /// Adds the passwords of another copy: those that this state lists, or all if it has the same stamp.
     pub(super) fn merge_passwords(&mut self, other: &Self, has_same_stamp: bool) {
-        let listed = &self.register.extras.passwords.fingerprints;
+        let listed = &self.state.extras.passwords.fingerprints;
         let desired = other
             .passwords()
             .filter(|password| has_same_stamp || listed.contains(&password.fingerprint()));
@@ -133,7 +133,7 @@ impl Replica {
 
     /// Returns whether this copy has the password that its cluster state names as the current one.
     pub(super) fn has_current_password(&self) -> bool {
-        let Some(current) = self.register.extras.passwords.fingerprints.first() else {
+        let Some(current) = self.state.extras.passwords.fingerprints.first() else {
             return true;
         };
         self.password
@@ -148,17 +148,17 @@ impl Replica {
 
     /// Returns the admin's login, which falls back to the other passwords.
     pub(super) fn login(&self) -> Option<Login> {
-        Some(Login::of_admin(self.password.clone()?).with_former(self.other_passwords.clone()))
+        Some(Login::for_admin(self.password.clone()?).with_former(self.other_passwords.clone()))
     }
 
     /// Sets the current password in etcd, through the first member that responds.
     pub(super) async fn apply_password(&self, credentials: Credentials) -> Result<()> {
-        let state = &self.register;
+        let state = &self.state;
         let http = Http::with(credentials);
 
         let mut result = Err(HostsError::Failed("no member has been started yet".into()));
         for (member, host) in state.placed().filter(|(member, _)| member.started) {
-            let endpoint = state.site(&host.spec).endpoint(&member.recipe.transport);
+            let endpoint = state.site(&host.spec).endpoint(&member.template.transport);
             let client = MemberClient::new(endpoint, http.clone(), None);
             result = Box::pin(client.apply_password()).await.map_err(HostsError::from);
             if result.is_ok() {
@@ -173,7 +173,7 @@ impl Replica {
     }
 
     fn listed_passwords(&self) -> impl Iterator<Item = &Password> {
-        let listed = self.register.extras.passwords.fingerprints.iter();
+        let listed = self.state.extras.passwords.fingerprints.iter();
         listed.filter_map(|listed| self.passwords().find(|password| password.fingerprint() == *listed))
     }
 }

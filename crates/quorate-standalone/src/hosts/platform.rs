@@ -94,7 +94,7 @@ impl HostsPlatform {
         Self {
             own_id,
             agents,
-            is_leaderless: elected.is_none() && replica.register.cluster.record.cluster_id.is_some(),
+            is_leaderless: elected.is_none() && replica.state.cluster.record.cluster_id.is_some(),
             elected,
             replica: RefCell::new(Rc::new(replica)),
             writing: tokio::sync::Mutex::default(),
@@ -146,19 +146,19 @@ impl HostsPlatform {
         self.change(|replica| replica.rotate_password(replaced, Password::generate(), &agent_ca))
             .await?;
         self.requested.notify_one();
-        Ok(self.replica().register.clone())
+        Ok(self.replica().state.clone())
     }
 
     pub(crate) async fn replace_cas(&self, cas: &NewCas) -> Result<StoredState> {
         self.change(|replica| replica.replace_cas(cas, Timestamp::now())).await?;
         self.requested.notify_one();
-        Ok(self.replica().register.clone())
+        Ok(self.replica().state.clone())
     }
 
     /// Sets the admin password in etcd after a rotation, and checks it once after a takeover.
     async fn apply_password(&self) -> Result<()> {
         let replica = self.replica();
-        let passwords = &replica.register.extras.passwords;
+        let passwords = &replica.state.extras.passwords;
         let needs_check = passwords.was_rotated() && !self.checked_password.get();
         if !passwords.is_pending && !needs_check {
             return Ok(());
@@ -171,7 +171,7 @@ impl HostsPlatform {
         self.change(|current| {
             // The password may have been rotated again in the meantime.
             if current.password == replica.password {
-                current.register.extras.passwords.is_pending = false;
+                current.state.extras.passwords.is_pending = false;
             }
             Ok(())
         })
@@ -179,7 +179,7 @@ impl HostsPlatform {
     }
 
     async fn change_member(&self, name: &MemberName, edit: impl FnOnce(&mut MemberEntry)) -> Result<()> {
-        self.change(|replica| replica.register.member_mut(name).map(edit)).await
+        self.change(|replica| replica.state.member_mut(name).map(edit)).await
     }
 
     /// Reserves a member on the best spare host of `hosts`.
@@ -190,7 +190,7 @@ impl HostsPlatform {
         serial: u64,
         template: &MemberTemplate,
     ) -> Result<()> {
-        self.change(|Replica { register: state, .. }| {
+        self.change(|Replica { state, .. }| {
             // All initial members are reserved from one observation, so recompute which hosts are occupied.
             for host in hosts.iter_mut().filter(|host| !host.leaving) {
                 host.occupied = state.member_on(state.host(&host.name)?).is_some();
@@ -221,7 +221,7 @@ impl HostsPlatform {
     /// Returns the report with which the agent responds.
     async fn order_with_report(&self, name: &MemberName, order: Order) -> Result<Report> {
         let replica = self.replica();
-        let placed = replica.register.placed().find(|(member, _)| member.name == *name);
+        let placed = replica.state.placed().find(|(member, _)| member.name == *name);
         let (_, host) = placed.ok_or_else(|| HostsError::NotFound(format!("member {name} has no host")))?;
 
         let (report, _) = self.agents.order(host, &replica, order).await?;
@@ -233,12 +233,12 @@ impl HostsPlatform {
         let Some(files) = self.user_files.take() else {
             return Ok(());
         };
-        if files == self.replica().register.user_files {
+        if files == self.replica().state.user_files {
             return Ok(());
         }
 
         self.change(|replica| {
-            replica.register.user_files = files;
+            replica.state.user_files = files;
             Ok(())
         })
         .await
@@ -246,7 +246,7 @@ impl HostsPlatform {
 
     async fn repair_state_key(&self, election: &Election, lease: &Lease) -> Result<()> {
         let _writing = self.writing.lock().await;
-        let signed = self.agents.authority.sign(&self.replica().register)?;
+        let signed = self.agents.authority.sign(&self.replica().state)?;
 
         let has_diverged = matches!(election.read().await, Ok(stored) if stored.as_ref() != Some(&signed));
         if has_diverged {
@@ -272,10 +272,10 @@ impl HostsPlatform {
 
     fn is_manual(&self, name: &MemberName) -> bool {
         self.replica()
-            .register
+            .state
             .members
             .iter()
-            .any(|member| member.name == *name && member.by_hand.is_some())
+            .any(|member| member.name == *name && member.manual_peer_url.is_some())
     }
 }
 
@@ -293,7 +293,7 @@ impl Platform for &HostsPlatform {
 
         // The lease is renewed with these credentials, so they must have a new password before etcd does.
         let replica = self.replica();
-        election.follow(&replica.register, &self.own_id, observe::credentials(&replica, &self.credentials)?);
+        election.follow(&replica.state, &self.own_id, observe::credentials(&replica, &self.credentials)?);
         let mut warnings = Vec::new();
         if let Err(error) = Box::pin(self.apply_password()).await {
             warnings
@@ -309,7 +309,7 @@ impl Platform for &HostsPlatform {
     async fn observe(&self) -> Result<Observed> {
         let replica = self.replica();
         let reports = if self.is_leaderless {
-            self.agents.reports(&replica.register).await
+            self.agents.reports(&replica.state).await
         } else {
             self.agents.order_all(&replica, Order::Follow).await
         };
@@ -322,8 +322,8 @@ impl Platform for &HostsPlatform {
             return Err(HostsError::NotLeading);
         }
 
-        Box::pin(self.commit_edits(&replica.register, &reports)).await?;
-        self.track_own_reachability(&replica.register, &reports);
+        Box::pin(self.commit_edits(&replica.state, &reports)).await?;
+        self.track_own_reachability(&replica.state, &reports);
 
         let credentials = observe::credentials(&replica, &self.credentials)?;
         let mut observed = observe::observed(&replica, &reports, credentials, Timestamp::now())?;
@@ -331,7 +331,7 @@ impl Platform for &HostsPlatform {
         backups.recording.clone_from(&self.recording.lock());
         // Each host has its own credentials for the store.
         if let Some(Recording::Fails(error)) = &mut backups.recording
-            && let Some(host) = replica.register.host_of(&self.own_id)
+            && let Some(host) = replica.state.host_of(&self.own_id)
         {
             *error += &format!(" (the recorder runs on {})", host.spec.name);
         }
@@ -349,9 +349,9 @@ impl Platform for &HostsPlatform {
         self.change(|replica| {
             let observed_members = self.observed_members.borrow();
             for observed in observed_members.iter().filter(|observed| members.contains(&observed.name)) {
-                let member = replica.register.member_mut(&observed.name)?;
+                let member = replica.state.member_mut(&observed.name)?;
                 member.started = true;
-                member.recipe = observed.template();
+                member.template = observed.template();
             }
             Ok(())
         })
@@ -439,7 +439,7 @@ impl Platform for &HostsPlatform {
             .await?;
 
         self.change_member(name, |member| {
-            member.recipe = template.clone();
+            member.template = template.clone();
             member.restart = false;
         })
         .await
@@ -454,7 +454,7 @@ impl Platform for &HostsPlatform {
     }
 
     async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<()> {
-        for member in self.replica().register.members.iter().filter(|member| member.started) {
+        for member in self.replica().state.members.iter().filter(|member| member.started) {
             let trial = Trial::Authority(side, id.clone());
             self.order(&member.name, Order::Try(Box::new(trial))).await?;
         }
@@ -485,7 +485,7 @@ impl Platform for &HostsPlatform {
 
     /// Removes the member from the cluster state. Its agent then moves the data aside.
     async fn discard(&self, name: &MemberName) -> Result<()> {
-        self.change(|Replica { register: state, .. }| {
+        self.change(|Replica { state, .. }| {
             state.members.retain(|member| member.name != *name);
             state.drop_removed_hosts();
             Ok(())
@@ -494,7 +494,7 @@ impl Platform for &HostsPlatform {
     }
 
     async fn record_formed(&self, cluster_id: ClusterId) -> Result<()> {
-        self.change(|Replica { register: state, .. }| {
+        self.change(|Replica { state, .. }| {
             state.cluster.record.cluster_id = Some(cluster_id);
             for member in &mut state.members {
                 member.started = true;
@@ -506,14 +506,14 @@ impl Platform for &HostsPlatform {
 
     async fn record_configurations(&self, configurations: &ConfigurationRecord) -> Result<()> {
         self.change(|replica| {
-            replica.register.cluster.configurations.clone_from(configurations);
+            replica.state.cluster.configurations.clone_from(configurations);
             Ok(())
         })
         .await
     }
 
     async fn record_join(&self, join: &Join) -> Result<()> {
-        self.change(|Replica { register: state, .. }| {
+        self.change(|Replica { state, .. }| {
             state.cluster.record.join = Some(Box::new(join.clone()));
             Ok(())
         })
@@ -538,7 +538,7 @@ impl Platform for &HostsPlatform {
 
     /// The next pass stores the users in the cluster state, and the agents then write the files.
     fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World) {
-        let state = &self.replica().register;
+        let state = &self.replica().state;
         let has_credentials = |user: &str| state.user_files.users.get(user) == Some(&UserState::Ready);
         self.user_files
             .replace(Some(UserFiles::new(store, world, state.logins().clone(), has_credentials)));

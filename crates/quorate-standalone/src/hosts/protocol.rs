@@ -48,15 +48,18 @@ pub(super) enum Request {
     /// Returns a [`Report`].
     Report,
     /// Returns the agent's view of the cluster as a [`AgentView`].
-    Known,
+    #[serde(rename = "Known")]
+    View,
     /// An order that only the agent with this ID carries out. The agent keeps the cluster state, and rejects
     /// a state from a superseded leader. Returns a [`Report`].
     Order(AgentId, Box<Replica>, Order),
     /// A change request for the leading agent. Returns the updated cluster state. A spec in this request lacks the
     /// [`Added`] fields, which keep their values.
-    Wish(ChangeRequest),
+    #[serde(rename = "Wish")]
+    Change(ChangeRequest),
     /// The other form of a change request. See [`Self::for_change`].
-    Amend(Amendment),
+    #[serde(rename = "Amend")]
+    ChangeSettings(Amendment),
     /// Returns these fields. A command of protocol 1 checks with it that the agent knows them.
     EchoFields(Box<Added>),
     /// Asks the leading agent to replace the admin password with this fingerprint. Returns the updated cluster state.
@@ -158,7 +161,8 @@ pub(super) struct SeedOrder {
     pub version: EtcdVersion,
     pub peer_url: String,
     pub token: String,
-    pub seen: Option<i64>,
+    #[serde(rename = "seen")]
+    pub highest_revision: Option<i64>,
     pub clients: quorate_backup::ClientAccess,
 }
 
@@ -168,25 +172,25 @@ impl Request {
         match change {
             ChangeRequest::Apply(Some(mut spec), hosts) => {
                 let added = Box::new(Added::split_off(&mut spec));
-                Self::Amend(Amendment::Apply { spec, hosts, added })
+                Self::ChangeSettings(Amendment::Apply { spec, hosts, added })
             }
             ChangeRequest::Drain(_)
             | ChangeRequest::Undrain(_)
             | ChangeRequest::Settings { .. }
-            | ChangeRequest::Logins(_) => Self::Amend(Amendment::Other(change)),
-            _ => Self::Wish(change),
+            | ChangeRequest::Logins(_) => Self::ChangeSettings(Amendment::Other(change)),
+            _ => Self::Change(change),
         }
     }
 
     /// Returns whether the request goes to all hosts and may arrive late or twice, so that the caller can go on without a
     /// host that is down.
     pub(super) fn is_broadcast(&self) -> bool {
-        matches!(self, Self::Report | Self::Known | Self::Order(.., Order::Follow | Order::Keep))
+        matches!(self, Self::Report | Self::View | Self::Order(.., Order::Follow | Order::Keep))
     }
 
     pub(super) fn deadline(&self) -> Duration {
         match self {
-            Self::Report | Self::Known | Self::Order(.., Order::Follow) => PATIENCE,
+            Self::Report | Self::View | Self::Order(.., Order::Follow) => PATIENCE,
             // These also wait for a disk, a process or another host.
             Self::Flags(_)
             | Self::EchoFields(_)
@@ -198,8 +202,8 @@ impl Request {
             }
             // etcd has ten seconds to shut down.
             Self::Order(..)
-            | Self::Wish(_)
-            | Self::Amend(_)
+            | Self::Change(_)
+            | Self::ChangeSettings(_)
             | Self::RotatePassword(_)
             | Self::ReplaceCas(_)
             | Self::Down(_)
@@ -222,7 +226,8 @@ pub(super) struct AgentView {
     /// The cluster status, if this is the leading agent.
     pub status: Option<ClusterStatus>,
     /// Why the agent's last campaign for leadership failed.
-    pub unelected: Option<String>,
+    #[serde(rename = "unelected")]
+    pub election_error: Option<String>,
 }
 
 /// An agent's report on its host. It is sent with [`Self::to_json`] and read with [`Self::from_json`].
@@ -233,13 +238,15 @@ pub(super) struct Report {
     /// The current time on the host. All timestamps in the report come from the host's clock.
     pub now: Timestamp,
     /// The problem that prevents the agent from managing a member, if any.
-    pub trouble: Option<String>,
+    #[serde(rename = "trouble")]
+    pub problem: Option<String>,
     /// The installed etcd versions.
     pub versions: Vec<EtcdVersion>,
     /// The host's member, once its directory has been created.
     pub member: Option<MemberReport>,
     /// The certificates in use on the host.
-    pub leaves: Sides<Vec<Leaf>>,
+    #[serde(rename = "leaves")]
+    pub leaf_certificates: Sides<Vec<Leaf>>,
     /// The snapshots taken before minor version changes.
     pub snapshots: Vec<Snapshot>,
     /// The network settings of the host's member.
@@ -359,7 +366,8 @@ impl From<&quorate_plan::Data> for Data {
 pub(super) struct MemberReport {
     pub name: MemberName,
     /// The member's template and advertised address. `None` if its directory cannot be read.
-    pub made: Option<(MemberTemplate, std::net::IpAddr)>,
+    #[serde(rename = "made")]
+    pub config: Option<(MemberTemplate, std::net::IpAddr)>,
     /// The state of the etcd process.
     pub process: Process,
     /// The state of the data directory.

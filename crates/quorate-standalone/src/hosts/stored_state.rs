@@ -42,7 +42,7 @@ pub(super) fn ports(first: Option<u16>) -> Ports {
     let client = first.unwrap_or(DEFAULT_PORT);
     let peer = client.saturating_add(1);
     let metrics = client.saturating_add(2);
-    Ports { address: None, client, peer, metrics, secured: Sides::default() }
+    Ports { address: None, client, peer, metrics, uses_tls: Sides::default() }
 }
 
 /// Returns the agent's port on a host with this [`HostSpec::port`]. It follows etcd's five ports.
@@ -64,7 +64,8 @@ pub struct AgentId(pub String);
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Stamp {
     /// How many times the cluster's data has been replaced by a restore or a recovery.
-    pub life: u64,
+    #[serde(rename = "life")]
+    pub epoch: u64,
     /// The revision at which the writer acquired the leader key, or 0 before the cluster has formed. If etcd's
     /// revision has gone back, it counts on from the previous term instead.
     pub term: i64,
@@ -107,7 +108,8 @@ pub struct StoredState {
     pub members: Vec<MemberEntry>,
     /// Whether the standard peer and client ports use TLS. The first member determines this, so that all
     /// hosts use the same ports.
-    pub secured: Sides<bool>,
+    #[serde(rename = "secured")]
+    pub uses_tls: Sides<bool>,
     /// The entries of [`Authorities`], without the private keys.
     pub authorities: Sides<BTreeMap<String, String>>,
     /// When a CA rotation was last requested.
@@ -204,7 +206,8 @@ pub struct MemberEntry {
     /// When the member was created or, once it is admitted, when it was admitted.
     pub created: Timestamp,
     /// The member template, as last reported by the agent.
-    pub recipe: MemberTemplate,
+    #[serde(rename = "recipe")]
+    pub template: MemberTemplate,
     /// How the member joins the cluster. `None` while it is only reserved.
     pub admission: Option<Admission>,
     /// Whether etcd has ever been started on the member's data directory.
@@ -218,7 +221,8 @@ pub struct MemberEntry {
     /// Whether an administrator requested a replacement.
     pub replace: bool,
     /// The peer URL of a manually started member. Agents do not manage such a member.
-    pub by_hand: Option<String>,
+    #[serde(rename = "byHand")]
+    pub manual_peer_url: Option<String>,
 }
 
 impl MemberEntry {
@@ -232,14 +236,14 @@ impl MemberEntry {
             name,
             agent,
             created,
-            recipe: template,
+            template,
             admission: None,
             started: false,
             draining: None,
             returned: None,
             restart: false,
             replace: false,
-            by_hand: None,
+            manual_peer_url: None,
         }
     }
 }
@@ -250,7 +254,7 @@ impl StoredState {
         Self {
             format: FORMAT,
             stamp: Stamp::default(),
-            secured: cluster.record.join().map(|join| join.tls).unwrap_or_default(),
+            uses_tls: cluster.record.join().map(|join| join.tls).unwrap_or_default(),
             cluster,
             hosts,
             members: Vec::new(),
@@ -298,7 +302,7 @@ impl StoredState {
     pub(super) fn site(&self, host: &HostSpec) -> Site {
         let optional_client_certificates = self.extras.optional_client_certificates;
         Site {
-            ports: Ports { address: Some(host.address), secured: self.secured, ..ports(host.port) },
+            ports: Ports { address: Some(host.address), uses_tls: self.uses_tls, ..ports(host.port) },
             network: Network { optional_client_certificates, ..network(host) },
         }
     }
@@ -321,13 +325,13 @@ impl StoredState {
 
     /// Returns whether manually started members still have to be replaced.
     pub(super) fn has_manual_members(&self) -> bool {
-        self.members.iter().any(|member| member.by_hand.is_some())
+        self.members.iter().any(|member| member.manual_peer_url.is_some())
     }
 
     /// Adds a new member on `host` and records its serial as used.
     pub(super) fn reserve(&mut self, member: MemberEntry, serial: u64, host: &HostSpec) {
         if self.members.is_empty() && self.cluster.record.cluster_id.is_none() {
-            self.secured = Sides::each(|side| member.recipe.transport.get(side).listen == Listen::Tls);
+            self.uses_tls = Sides::each(|side| member.template.transport.get(side).listen == Listen::Tls);
         }
 
         self.cluster.record.serial = serial;
@@ -364,7 +368,8 @@ fn missing<'n>(kind: &str, name: &str, names: impl Iterator<Item = &'n str>) -> 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Replica {
     /// The part that is also stored in etcd.
-    pub register: StoredState,
+    #[serde(rename = "register")]
+    pub state: StoredState,
     pub(super) keys: Sides<BTreeMap<String, String>>,
     /// The admin password. Every cluster has one from the start, so two leading agents never generate
     /// different passwords.
@@ -376,43 +381,41 @@ pub struct Replica {
 
 impl fmt::Debug for Replica {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Replica")
-            .field("register", &self.register)
-            .finish_non_exhaustive()
+        f.debug_struct("Replica").field("register", &self.state).finish_non_exhaustive()
     }
 }
 
 impl From<StoredState> for Replica {
     fn from(state: StoredState) -> Self {
-        Self { register: state, keys: Sides::default(), password: None, other_passwords: Vec::new() }
+        Self { state, keys: Sides::default(), password: None, other_passwords: Vec::new() }
     }
 }
 
 impl Replica {
     /// Returns whether a user that etcd can accept is not recorded as created yet.
     pub fn has_pending_users(&self) -> bool {
-        self.register.cluster.users.keys().any(|user| self.is_user_pending(user))
+        self.state.cluster.users.keys().any(|user| self.is_user_pending(user))
     }
 
     fn is_user_pending(&self, user: &str) -> bool {
-        let password = self.register.logins().own_password(user, self.password.as_ref());
+        let password = self.state.logins().own_password(user, self.password.as_ref());
         if password.is_some_and(|password| password.is_too_long()) {
             return false;
         }
 
-        let state = self.register.user_files.users.get(user);
+        let state = self.state.user_files.users.get(user);
         state.is_none_or(|state| *state == UserState::Pending)
     }
 
     /// Returns the newer of two copies, completed with any keys and uncommitted changes that only the older copy has.
     /// Ignores `other` if it belongs to another cluster.
     pub(super) fn merged(self, other: Self) -> Self {
-        if other.register.cluster.uid != self.register.cluster.uid {
+        if other.state.cluster.uid != self.state.cluster.uid {
             return self;
         }
 
-        let has_same_stamp = other.register.stamp == self.register.stamp;
-        let (mut newer, older) = if other.register.stamp > self.register.stamp {
+        let has_same_stamp = other.state.stamp == self.state.stamp;
+        let (mut newer, older) = if other.state.stamp > self.state.stamp {
             (other, self)
         } else {
             (self, other)
@@ -421,30 +424,30 @@ impl Replica {
         for side in Side::ALL {
             for (name, key) in older.keys.get(side) {
                 // The key of a new CA is distributed before the state that lists the CA.
-                if has_same_stamp || newer.register.lists(side, name) {
+                if has_same_stamp || newer.state.lists(side, name) {
                     newer.keys.get_mut(side).insert(name.clone(), key.clone());
                 }
             }
         }
 
         newer.merge_passwords(&older, has_same_stamp);
-        newer.register.merge_uncommitted(&older.register);
+        newer.state.merge_uncommitted(&older.state);
         newer
     }
 
     /// Returns all entries of the peer or client CAs, including the private keys.
     pub(super) fn entries(&self, side: Side) -> BTreeMap<String, String> {
-        let mut entries = self.register.authorities.get(side).clone();
+        let mut entries = self.state.authorities.get(side).clone();
         entries.extend(self.keys.get(side).clone());
         entries
     }
 
     /// Returns the peer or client CAs.
     pub fn authorities(&self, side: Side) -> Authorities {
-        if self.register.authorities.get(side).is_empty() {
+        if self.state.authorities.get(side).is_empty() {
             Authorities::default()
         } else {
-            Authorities::of(&self.entries(side))
+            Authorities::from_entries(&self.entries(side))
         }
     }
 
@@ -454,7 +457,7 @@ impl Replica {
             let stored = if name.ends_with(".key") {
                 &mut self.keys
             } else {
-                &mut self.register.authorities
+                &mut self.state.authorities
             };
             match text {
                 Some(text) => stored.get_mut(side).insert(name, text),
@@ -462,11 +465,11 @@ impl Replica {
             };
         }
 
-        self.keys.get_mut(side).retain(|name, _| self.register.lists(side, name));
+        self.keys.get_mut(side).retain(|name, _| self.state.lists(side, name));
     }
 
     pub(super) fn add_authority(&mut self, side: Side, now: Timestamp) -> Result<()> {
-        let cluster = &self.register.cluster.name;
+        let cluster = &self.state.cluster.name;
         let entries = create_authority(&self.authorities(side), cluster, side, &Policy::default(), now)?;
         self.change_authorities(side, entries);
         Ok(())

@@ -51,7 +51,7 @@ fn stored_state() -> StoredState {
         Manifest { name: "demo".into(), namespace: None, spec: EtcdClusterSpec::new(3), users: [].into() };
     let hosts = vec![host("a=10.0.0.1", "a"), host("b=10.0.0.2", "b"), host("c=fd00::3", "c")];
     let mut state =
-        StoredState::new(RecordFile::new(&manifest, PinnedDefaults::of_new_cluster()), hosts.clone());
+        StoredState::new(RecordFile::new(&manifest, PinnedDefaults::for_new_cluster()), hosts.clone());
     state.cluster.record.cluster_id = Some(ClusterId(1));
     for HostEntry { spec, agent, .. } in hosts {
         let template = MemberTemplate {
@@ -71,17 +71,14 @@ fn stored_state() -> StoredState {
 fn a_restore_or_a_later_leader_supersedes_any_number_of_writes() {
     let first = stored_state();
     let at = |epoch, term, number| {
-        Replica::from(StoredState {
-            stamp: Stamp { life: epoch, term, raft_term: 0, number },
-            ..first.clone()
-        })
+        Replica::from(StoredState { stamp: Stamp { epoch, term, raft_term: 0, number }, ..first.clone() })
     };
     for (old, new, fenced) in [
         (at(0, 5, 9), at(0, 6, 1), true),
         (at(0, 5, 9), at(1, 0, 0), true),
         (at(0, 5, 1), at(0, 5, 2), false),
     ] {
-        assert_eq!(old.register.stamp.is_fenced_by(new.register.stamp), fenced);
+        assert_eq!(old.state.stamp.is_fenced_by(new.state.stamp), fenced);
         assert_eq!(old.clone().merged(new.clone()), new);
         assert_eq!(new.clone().merged(old), new);
     }
@@ -127,10 +124,10 @@ fn a_ca_key_is_distributed_before_its_ca_and_removed_with_it() {
     let before = Replica::from(stored_state());
     let mut added = before.clone();
     added.add_authority(Side::Peer, Timestamp::now()).unwrap();
-    added.register.stamp.number = 1;
+    added.state.stamp.number = 1;
     // The leader stopped after it had distributed the key and written the state to etcd.
-    let distributed = Replica { register: before.register.clone(), ..added.clone() };
-    assert_eq!(before.merged(distributed).merged(added.register.clone().into()), added);
+    let distributed = Replica { state: before.state.clone(), ..added.clone() };
+    assert_eq!(before.merged(distributed).merged(added.state.clone().into()), added);
     assert!(!format!("{added:?}").contains("PRIVATE KEY"));
 
     let mut dropped = added.clone();
@@ -138,7 +135,7 @@ fn a_ca_key_is_distributed_before_its_ca_and_removed_with_it() {
         Side::Peer,
         Authorities::without(added.authorities(Side::Peer).issuer().unwrap().id()),
     );
-    dropped.register.stamp.number = 2;
+    dropped.state.stamp.number = 2;
     assert!(dropped.merged(added).keys.peer.is_empty(), "a stale host does not bring the key back");
 }
 
@@ -180,7 +177,7 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
         now: now + ahead,
         member: Some(MemberReport {
             name: MemberName("a".into()),
-            made: None,
+            config: None,
             process: Process::Running { since: now + ahead },
             data,
         }),
@@ -190,7 +187,7 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
         Err(super::client::CallError::Unreachable {
             host: "b".into(),
             socket: String::new(),
-            why: "timed out".into(),
+            reason: "timed out".into(),
         })
     };
     let seen =

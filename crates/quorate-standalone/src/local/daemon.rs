@@ -123,7 +123,7 @@ async fn publish_stopped(mut engine: Engine<ProcessPlatform>) -> Result<(), Proc
         on: WaitingOn::Administrator,
         operation: None,
         reason: "`quorate up` was stopped".into(),
-        again: RETRY_INTERVAL,
+        requeue_after: RETRY_INTERVAL,
     };
     let status = plan::status::describe(&world, &stopped, generation, engine.status(), Timestamp::now());
     engine.publish(status).await
@@ -235,7 +235,7 @@ impl EtcdctlAccess {
             .map(|member| member.client_url.as_str())
             .collect();
 
-        let uses_tls = urls.iter().any(|url| Scheme::of(url) == Scheme::Https);
+        let uses_tls = urls.iter().any(|url| Scheme::from_url(url) == Scheme::Https);
         let record = files::read_yaml::<RecordFile>(&dir.record()).ok().flatten();
         let server_only = record.is_some_and(|record| Tls::server_only(record.spec.tls.as_ref()));
         let uses_password = (!uses_tls || server_only) && status.get(ConditionType::AuthReady).is_some();

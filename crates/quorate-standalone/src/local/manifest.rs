@@ -221,7 +221,7 @@ fn kept_defaults(dir: &ClusterDir, record: &RecordFile) -> Option<PinnedDefaults
     let started = members.iter().map(|(_, file)| file).filter(|file| file.started);
     known_good_defaults(
         &record.configurations,
-        started.map(|file| PinnedDefaults::of_members(file.version, &file.options)),
+        started.map(|file| PinnedDefaults::from_members(file.version, &file.options)),
     )
 }
 
@@ -252,7 +252,7 @@ mod tests {
         let file = directory.path().join("password");
         let (cache, text) =
             (ParseCache::default(), with_user(&format!("password: {{file: {}}}", file.display())));
-        let record = RecordFile::new(&manifest::read(&text).unwrap(), PinnedDefaults::of_new_cluster());
+        let record = RecordFile::new(&manifest::read(&text).unwrap(), PinnedDefaults::for_new_cluster());
         let logins = |password: &str| {
             std::fs::write(&file, password).unwrap();
             check_manifest(&text, &record, None, &cache).unwrap().logins.unwrap()
@@ -264,7 +264,7 @@ mod tests {
     #[test]
     fn an_unreadable_password_does_not_reject_the_rest_of_the_manifest() {
         let text = with_user("password: {file: /missing}");
-        let record = RecordFile::new(&manifest::read(&text).unwrap(), PinnedDefaults::of_new_cluster());
+        let record = RecordFile::new(&manifest::read(&text).unwrap(), PinnedDefaults::for_new_cluster());
         let accepted =
             check_manifest(&text.replace("size: 3", "size: 5"), &record, None, &ParseCache::default())
                 .unwrap();

@@ -103,7 +103,7 @@ fn unreadable_member(
 
     // Blocked as of `now`, so that a start is never due.
     let reason = format!("{problem}, or replace the member with `quorate replace {name}`");
-    let process = Process::Blocked { why: reason, at: now };
+    let process = Process::Blocked { reason, at: now };
     let data = Data { started: false, contents: contents(&member_dir.data()) };
 
     Member {

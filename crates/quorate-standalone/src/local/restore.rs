@@ -64,7 +64,7 @@ pub struct Request<'a> {
     /// The first port to try for the new member.
     pub first_port: u16,
     /// The highest revision that the cluster was observed at.
-    pub seen: Option<i64>,
+    pub highest_revision: Option<i64>,
 }
 
 /// An error that prevents a restore from loading its data.
@@ -105,7 +105,7 @@ pub(crate) async fn load(
     dir: &ClusterDir,
     record: &RecordFile,
     seed: &Seed,
-    Request { origin, programs: executables, binaries, first_port, seen }: Request<'_>,
+    Request { origin, programs: executables, binaries, first_port, highest_revision }: Request<'_>,
     on_progress: OnProgress<'_>,
 ) -> Result<(WorkDir, Restored), LoadError> {
     let (work, fresh) = prepare(dir, record)?;
@@ -122,10 +122,12 @@ pub(crate) async fn load(
 
     let (path, peer_url) = engine.platform().place(&name)?;
     let token = format!("{}-{name}", record.uid);
-    let target = quorate_backup::Seed { name: &name, peer_url: &peer_url, token: &token, folder: &path };
-    let seen = seen.max(record.restored.as_ref().map(|restored| restored.revision));
+    let target = quorate_backup::Seed { name: &name, peer_url: &peer_url, token: &token, dir: &path };
+    let highest_revision = highest_revision.max(record.restored.as_ref().map(|restored| restored.revision));
     let clients = Box::pin(with_former_members(client_access(dir, record)?, dir));
-    let (mut restored, parent) = origin.restore(&executables, &target, seen, clients, on_progress).await?;
+    let (mut restored, parent) = origin
+        .restore(&executables, &target, highest_revision, clients, on_progress)
+        .await?;
 
     restored.notes.extend(seed.note());
     restored.notes.extend(credentials.as_ref().map(ClusterCredentials::note));

@@ -224,7 +224,7 @@ impl Cluster<'_> {
             programs,
             binaries,
             first_port: self.first_port(),
-            seen: last_revision(self.dir),
+            highest_revision: last_revision(self.dir),
         };
         let (work, restored) =
             Box::pin(restore::load(self.dir, self.record, &seed, request, on_progress)).await?;
@@ -270,7 +270,7 @@ impl Loaded {
 async fn observe(dir: &ClusterDir) -> Result<World> {
     let mut world = restore::observe(dir).await?;
 
-    if let Membership::Unknown { hearsay: unconfirmed_members, .. } = &mut world.membership
+    if let Membership::Unknown { unconfirmed_members, .. } = &mut world.membership
         && unconfirmed_members.is_empty()
     {
         let stopped = world.members.iter().filter(|member| !member.running());

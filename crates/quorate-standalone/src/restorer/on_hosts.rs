@@ -73,7 +73,7 @@ impl<'a> Cluster<'a> {
         let observe = async || {
             let (world, check) = tokio::join!(
                 Box::pin(self.admin.observe(&self.replica)),
-                self.admin.check_agents(&self.replica.register.hosts)
+                self.admin.check_agents(&self.replica.state.hosts)
             );
             check.and(world).map(Box::new)
         };
@@ -82,8 +82,8 @@ impl<'a> Cluster<'a> {
 
     /// Refuses a store that only the hosts have. Returns a warning if they do not share it.
     pub async fn check_store(&self, store: &BackupStore) -> Result<Option<String>> {
-        self.admin.check_share(&self.replica.register, store).await?;
-        let share = self.admin.share(&self.replica.register, store).await;
+        self.admin.check_share(&self.replica.state, store).await?;
+        let share = self.admin.share(&self.replica.state, store).await;
         Ok(share.and_then(|share| share.problem()))
     }
 
@@ -105,7 +105,7 @@ impl<'a> Cluster<'a> {
 
     /// Observes the survivors, or only the member `named`, and the backup store. Each survivor's host keeps a snapshot.
     pub async fn remains(&self, named: Option<&str>) -> Result<Remains<Data>> {
-        let state = &self.replica.register;
+        let state = &self.replica.state;
         let world = self.world().await?;
         let losses = narrow(losses(world)?, named)?;
 
@@ -185,12 +185,12 @@ impl<'a> Cluster<'a> {
             tokio::join!(Box::pin(self.create_seed(data, on_progress)), self.has_own_store());
         let (host, mut replica, restored) = seed?;
 
-        let previous = self.replica.register.cluster.lineage.and_then(|old| old.intent);
+        let previous = self.replica.state.cluster.lineage.and_then(|old| old.intent);
         let origin = match data {
             Data::Backup(origin) => Some(origin),
             Data::Survivor(..) => None,
         };
-        let mut announcement = purpose.declare(&mut replica.register.cluster, previous, origin);
+        let mut announcement = purpose.declare(&mut replica.state.cluster, previous, origin);
         if !has_own_store {
             announcement.skip_own_store();
         }
@@ -200,7 +200,7 @@ impl<'a> Cluster<'a> {
 
     /// Returns `false` if only the hosts have the store in `spec.backup`.
     async fn has_own_store(&self) -> bool {
-        let state = &self.replica.register;
+        let state = &self.replica.state;
         match &state.cluster.spec.backup {
             Some(policy) => self.admin.check_share(state, &policy.store).await.is_ok(),
             None => true,
@@ -231,7 +231,7 @@ impl<'a> Cluster<'a> {
 
                 // The cluster may have kept serving.
                 let world = Box::new(Box::pin(admin.observe(&replica)).await?);
-                history.seen = history.seen.max(highest_revision(&world));
+                history.highest_revision = history.highest_revision.max(highest_revision(&world));
                 (host, seed, history, world)
             }
         };
@@ -251,12 +251,12 @@ impl<'a> Cluster<'a> {
         let admin = self.admin;
         let (host, seed, binaries) = self.choose(replica).await?;
 
-        let work = WorkDir::begin(admin.folder.scratch())?;
+        let work = WorkDir::begin(admin.dir.scratch())?;
         let Fetched { file, mut notes, newest, parent, raft_index } =
             origin.fetch(&binaries, work.path(), on_progress).await?;
 
-        if replica.register.cluster.record.cluster_id.is_none()
-            && let Some(credentials) = origin.credentials(&replica.register.cluster.name).await?
+        if replica.state.cluster.record.cluster_id.is_none()
+            && let Some(credentials) = origin.credentials(&replica.state.cluster.name).await?
         {
             notes.push(admin.import(replica, credentials)?.note());
         }
@@ -264,7 +264,7 @@ impl<'a> Cluster<'a> {
         self.has_uploaded.set(true);
         admin.upload(&host, &file, on_progress).await?;
 
-        Ok((host, seed, History { seen: newest, notes, parent, raft_index }))
+        Ok((host, seed, History { highest_revision: newest, notes, parent, raft_index }))
     }
 
     /// Deletes what an unfinished [`Self::load`] has uploaded.
@@ -280,7 +280,7 @@ impl<'a> Cluster<'a> {
         Loaded { host, replica, mut restored, announcement }: Loaded,
     ) -> Result<Restored> {
         self.admin.found(&replica, &host).await?;
-        self.admin.clear_down(&replica.register).await;
+        self.admin.clear_down(&replica.state).await;
 
         restored.notes.extend(announcement.send().await);
         Ok(restored)
@@ -301,7 +301,7 @@ fn highest_revision(world: &World) -> Option<i64> {
 /// Returns an error if a named binary cannot be run.
 pub async fn binaries(admin: &Admin, named: &[PathBuf]) -> Result<Binaries> {
     let found = Binaries::find(named).await;
-    let known = admin.folder.binaries();
+    let known = admin.dir.binaries();
 
     if named.is_empty() {
         Ok(known.or(found.unwrap_or_default()))

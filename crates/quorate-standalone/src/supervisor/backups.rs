@@ -44,7 +44,7 @@ impl BackupsFile {
 
     /// Records the outcome of a backup. Only a verified backup clears a failure.
     pub fn note(&mut self, outcome: Result<&Outcome, String>) {
-        let Outcome { place: path, manifest, .. } = match outcome {
+        let Outcome { location: path, manifest, .. } = match outcome {
             Ok(outcome) => outcome,
             Err(error) => {
                 self.failure = Some(error);

@@ -59,7 +59,7 @@ pub enum BinaryError {
     NotEtcd(PathBuf, String),
     /// The binary did not exit in time when run with `--version`.
     #[error("{path} is not etcd: `--version` did not finish within {} s; specify an etcd binary with --etcd", VERSION_TIMEOUT.as_secs(), path = .0.display())]
-    Silent(PathBuf),
+    NoResponse(PathBuf),
     /// Quorate does not support this etcd version.
     #[error("{path}: {1}; specify another etcd binary with --etcd", path = .0.display())]
     Unsupported(PathBuf, #[source] VersionError),
@@ -276,7 +276,9 @@ fn probe(path: &Path) -> Result<EtcdVersion, BinaryError> {
         },
         // On an overloaded machine, a timeout does not disprove what the same file has reported before.
         Err(error) if has_reported_version(path, file) => return Err(not_runnable(error)),
-        Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(BinaryError::Silent(path.to_owned())),
+        Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+            Err(BinaryError::NoResponse(path.to_owned()))
+        }
         // This is not cached, because it takes no time and may be temporary.
         Err(error) => return Err(not_runnable(error)),
     };

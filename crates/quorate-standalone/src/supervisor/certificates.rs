@@ -60,7 +60,7 @@ impl Members {
 
         let files = files.clone();
         let dir = self.dir.clone();
-        let lifetime = self.policy.leaf_life;
+        let lifetime = self.policy.certificate_lifetime;
         Some(move || {
             if let Err(error) = files.sync(&dir, &authorities, lifetime) {
                 tracing::warn!(%error, "failed to write user credentials");
@@ -78,7 +78,7 @@ impl Members {
         let identities = tls::identities(&self.dir, self.authorities()?)?;
         let credentials = self
             .certificates
-            .credentials(&identities, &Sides::default(), self.policy.leaf_life)
+            .credentials(&identities, &Sides::default(), self.policy.certificate_lifetime)
             .map_err(TlsError::from)?;
         Ok(credentials.with_password(tls::read_password(&self.dir)?))
     }
@@ -99,11 +99,11 @@ impl Members {
             }
 
             let observed = observed.get_mut(side);
-            observed.shortcoming.clone_from(self.renewal_failures.lock().get(side));
+            observed.defect.clone_from(self.renewal_failures.lock().get(side));
             for leaf in leaves {
                 match leaf {
-                    Ok(leaf) => observed.leaves.extend(leaf),
-                    Err(error) => _ = observed.shortcoming.get_or_insert_with(|| error.to_string()),
+                    Ok(leaf) => observed.leaf_certificates.extend(leaf),
+                    Err(error) => _ = observed.defect.get_or_insert_with(|| error.to_string()),
                 }
             }
         }
@@ -140,8 +140,12 @@ impl Members {
 
         if side == Side::Client && authorities.issuer().is_some() {
             let admin = self.names.lock().admin;
-            result =
-                result.and(tls::renew_client_leaf(&self.dir, &authorities, admin, self.policy.leaf_life));
+            result = result.and(tls::renew_client_leaf(
+                &self.dir,
+                &authorities,
+                admin,
+                self.policy.certificate_lifetime,
+            ));
         }
 
         result
@@ -154,9 +158,14 @@ impl Members {
         side: Side,
         authorities: &Authorities,
     ) -> Result<(), TlsError> {
-        if let Some(issued) =
-            tls::next_leaf(dir, file, side, authorities, &self.names.lock(), self.policy.leaf_life)?
-        {
+        if let Some(issued) = tls::next_leaf(
+            dir,
+            file,
+            side,
+            authorities,
+            &self.names.lock(),
+            self.policy.certificate_lifetime,
+        )? {
             tls::write_leaf(dir, side, &issued)?;
             tracing::info!(member = %file.name, usage = %side.name(), "issued certificate");
         }
@@ -190,8 +199,14 @@ impl Members {
         for side in Side::ALL.into_iter().filter(|side| uses_tls(file, *side)) {
             let authorities = tls::read_authorities(&self.dir, side)?;
             let trusted = tls::trust_bundle(side, &file.transport.get(side).trust, &authorities)?;
-            let renewal =
-                tls::next_leaf(dir, file, side, &authorities, &self.names.lock(), self.policy.leaf_life)?;
+            let renewal = tls::next_leaf(
+                dir,
+                file,
+                side,
+                &authorities,
+                &self.names.lock(),
+                self.policy.certificate_lifetime,
+            )?;
             let certificate = match renewal {
                 Some(issued) => issued.certificate,
                 None => tls::stored_leaf(dir, side)?,
@@ -223,7 +238,7 @@ impl Members {
 
             let site = Site::for_member(&dir, &file)?;
             let request = tls::leaf_request(&file, side, &issuer, &self.names.lock());
-            let issued = issuer.issue(&request, Timestamp::now(), self.policy.leaf_life)?;
+            let issued = issuer.issue(&request, Timestamp::now(), self.policy.certificate_lifetime)?;
             let usages = tls::usages(side, site.network.optional_client_certificates);
             tls::verify_leaf(&issued.certificate, side, issuer.certificate(), usages)?;
 

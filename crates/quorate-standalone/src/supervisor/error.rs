@@ -27,25 +27,25 @@ pub enum ProcessError {
     #[error("member {0} does not exist in this directory")]
     NoSuchMember(MemberName),
     /// A member cannot be started for an external reason, or is not safe to start.
-    #[error("cannot start member {name}: {why}")]
+    #[error("cannot start member {name}: {reason}")]
     NotStarted {
         name: MemberName,
         /// The cause, and what to do about it.
-        why: String,
+        reason: String,
     },
     /// The directory is a copy of a cluster directory that is in use.
     #[error(
-        "member {name} is already running in {place} (PID {process}), and this directory is a copy with \
+        "member {name} is already running in {location} (PID {process}), and this directory is a copy with \
          the same IDs and ports: keep using the other directory, which alone has the writes since the copy \
          was made, or stop that cluster first (`quorate down`, or `kill {process}` if its directory was \
-         deleted)", place = place.display()
+         deleted)", location = location.display()
     )]
     RunsElsewhere {
         name: MemberName,
         /// The PID of the running process.
         process: i32,
         /// The working directory of that process.
-        place: PathBuf,
+        location: PathBuf,
     },
     /// Another command holds the lock on the work directory.
     #[error("another command is using {}: wait for it to finish", .0.display())]

@@ -117,7 +117,7 @@ impl Members {
             return Ok(());
         }
 
-        let refuse = |reason: String| ProcessError::NotStarted { name: name.clone(), why: reason };
+        let refuse = |reason: String| ProcessError::NotStarted { name: name.clone(), reason };
         let check = self.describe_start(&file, check).runs_check();
         check_data_dir(&dir, &file).map_err(refuse)?;
         let site = Site::for_member(&dir, &file)?;
@@ -184,7 +184,7 @@ impl Members {
         site: &Site,
         check: bool,
     ) -> Result<Command, ProcessError> {
-        let refuse = |why| ProcessError::NotStarted { name: file.name.clone(), why };
+        let refuse = |reason| ProcessError::NotStarted { name: file.name.clone(), reason };
         let Some(admission) = &file.admission else {
             return Err(refuse("it has not been admitted to the cluster yet".into()));
         };
@@ -328,7 +328,7 @@ impl Members {
         let was_serving = self.is_serving(name).await;
 
         let data = member_dir.data();
-        let closing = Closing::of(&data);
+        let closing = Closing::new(&data);
         process.signal(Signal::TERM).map_err(failed)?;
         let has_closed = wait_until(STOP_TIMEOUT, || !process.is_alive() || closing.done()).await;
         if !has_closed {

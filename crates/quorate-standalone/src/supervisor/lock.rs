@@ -24,13 +24,13 @@ pub struct Lock {
 pub enum LockError {
     /// Another process holds the lock.
     #[error(
-        "another `quorate up` is already running in {folder} (PID {holder}): stop it with \
+        "another `quorate up` is already running in {dir} (PID {holder}): stop it with \
          `quorate down --dir {}`, or choose another directory with --dir",
-        quorate_util::subprocess::quoted(folder)
+        quorate_util::subprocess::quoted(dir)
     )]
     Held {
         /// The path of the locked directory.
-        folder: String,
+        dir: String,
         /// The PID recorded in the lock file.
         holder: String,
     },
@@ -65,7 +65,7 @@ impl Lock {
                 // The PID is optional. The message is still useful without it.
                 let _ = file.read_to_string(&mut holder);
                 let dir = dir.root().display().to_string();
-                return Err(LockError::Held { folder: dir, holder: holder.trim().to_owned() });
+                return Err(LockError::Held { dir, holder: holder.trim().to_owned() });
             }
             Err(TryLockError::Error(source)) => return Err(open_error(source).into()),
         }

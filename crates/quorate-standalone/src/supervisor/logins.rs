@@ -63,7 +63,7 @@ impl Logins<Password> {
     ///
     /// # Errors
     /// Returns a message if the manifest is invalid, or if a password cannot be read.
-    pub fn of_manifest(text: &str, cluster: &str) -> Result<Self, String> {
+    pub fn from_manifest(text: &str, cluster: &str) -> Result<Self, String> {
         let users = read_users(text, cluster).map_err(|error| error.to_string())?;
         let (logins, problems) = Self::from_users(&users);
 

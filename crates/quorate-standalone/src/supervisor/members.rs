@@ -98,7 +98,7 @@ impl Members {
         let result = self.launch(name, check);
         if let Err(error) = &result {
             let reason = match error {
-                ProcessError::NotStarted { why: reason, .. } => reason.clone(),
+                ProcessError::NotStarted { reason, .. } => reason.clone(),
                 other => other.to_string(),
             };
 
@@ -145,7 +145,7 @@ impl Members {
         let url = Site::for_member(&dir, &file)?.endpoint(&file.transport).client_url;
         let precheck = self
             .program(name)
-            .and_then(|etcd| Precheck::of(file.version, &file.options, &etcd, dir.data()));
+            .and_then(|etcd| Precheck::new(file.version, &file.options, &etcd, dir.data()));
 
         self.snapshots.begin_after(precheck, url, self.credentials()?, to);
         Ok(())

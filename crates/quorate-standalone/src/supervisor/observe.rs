@@ -150,7 +150,7 @@ pub(super) fn running(name: &MemberName, member_dir: &MemberDir) -> Result<Optio
 /// own.
 pub(crate) fn refuse_copy(name: &MemberName, member_dir: &MemberDir) -> Result<(), ProcessError> {
     if let Some((pid, path)) = child::find_elsewhere(name, member_dir.root())? {
-        return Err(ProcessError::RunsElsewhere { name: name.clone(), process: pid, place: path });
+        return Err(ProcessError::RunsElsewhere { name: name.clone(), process: pid, location: path });
     }
     Ok(())
 }

@@ -20,7 +20,7 @@ const BLOCKS: u16 = 200;
 /// the peers of a removed member keep dialing it for a while.
 ///
 /// Returns `None` if all blocks are taken.
-pub(crate) fn choose(base: u16, serial: u64, secured: Sides<bool>, taken: &[Ports]) -> Option<Ports> {
+pub(crate) fn choose(base: u16, serial: u64, uses_tls: Sides<bool>, taken: &[Ports]) -> Option<Ports> {
     let first = block(serial);
     (0..BLOCKS)
         .map(|n| (first + n) % BLOCKS)
@@ -31,7 +31,7 @@ pub(crate) fn choose(base: u16, serial: u64, secured: Sides<bool>, taken: &[Port
                 client,
                 peer: client.checked_add(1)?,
                 metrics: client.checked_add(2)?,
-                secured,
+                uses_tls,
             })
         })
         .find(|ports| {

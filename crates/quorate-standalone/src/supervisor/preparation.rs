@@ -64,7 +64,7 @@ impl Members {
         working_dir: &Path,
     ) -> Result<Command, TrialError> {
         let name = MemberName("trial".into());
-        let ports = Ports { address: None, client: 0, peer: 0, metrics: 0, secured: Sides::default() };
+        let ports = Ports { address: None, client: 0, peer: 0, metrics: 0, uses_tls: Sides::default() };
         let file =
             MemberFile { admission: Some(Admission::over_data()), ..new_member_file(&name, ports, template) };
         let site = Site { ports, network: Network::default() };
@@ -72,7 +72,7 @@ impl Members {
         let mut command =
             self.start_command(&self.dir.member(&name), &file, &site, true)
                 .map_err(|error| match error {
-                    ProcessError::NotStarted { why, .. } => rejected(why),
+                    ProcessError::NotStarted { reason, .. } => rejected(reason),
                     error => trial_error(error),
                 })?;
         command.current_dir(working_dir);
@@ -97,7 +97,7 @@ impl Members {
 
         check_files(&dir)?;
         ports::check(&site, &next.transport, &own_sockets)
-            .map_err(|why| ProcessError::NotStarted { name: name.clone(), why })?;
+            .map_err(|reason| ProcessError::NotStarted { name: name.clone(), reason })?;
         self.try_certificates(&dir, &next, &site.network)?;
         self.start_command(&dir, &next, &site, true)
     }
@@ -201,7 +201,7 @@ pub(crate) async fn check_restore(current: &Members, prepared: &Path) -> Result<
             let command = current.start_command(&member_dir, &file, &site, true)?;
             Box::pin(current.trials.run_to_end(&command, Some(member_dir.root())))
                 .await
-                .map_err(|error| ProcessError::NotStarted { name, why: error.to_string() })?;
+                .map_err(|error| ProcessError::NotStarted { name, reason: error.to_string() })?;
             current.try_certificates(&member_dir, &file, &site.network)?;
         }
     }

@@ -214,7 +214,7 @@ impl ProcessState {
             return Process::Running { since: process.started(now) };
         }
         if let Some((reason, at)) = &self.blocked {
-            return Process::Blocked { why: reason.clone(), at: *at };
+            return Process::Blocked { reason: reason.clone(), at: *at };
         }
         if !file.started && self.exited_at.is_none() {
             return Process::NotStarted;
@@ -228,7 +228,7 @@ impl ProcessState {
                 self.exited_at.unwrap_or(Timestamp::UNIX_EPOCH)
             },
             failures: self.failures,
-            last_words: if self.failures == 0 {
+            log_tail: if self.failures == 0 {
                 String::new()
             } else {
                 last_output(member_dir)

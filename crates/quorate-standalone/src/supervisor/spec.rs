@@ -74,7 +74,7 @@ pub(crate) fn follow(
 ) -> Result<EtcdClusterSpec, Vec<Problem>> {
     let has_formed = record.record.cluster_id.is_some();
     let pinned = if has_formed {
-        kept.unwrap_or_else(|| PinnedDefaults::of_spec(&record.spec))
+        kept.unwrap_or_else(|| PinnedDefaults::from_spec(&record.spec))
     } else {
         // The version was chosen among the available binaries when the record was created.
         defaults_among(record.spec.version.iter().flat_map(|version| version.parse()))

@@ -49,9 +49,9 @@ pub struct RecordFile {
 
 impl RecordFile {
     /// Creates the record for a cluster that is about to be migrated.
-    pub fn of_join(manifest: &Manifest, join: Join) -> Self {
-        let new = Self::new(manifest, PinnedDefaults::of_join(&join));
-        Self { record: Record::of_join(join), ..new }
+    pub fn from_join(manifest: &Manifest, join: Join) -> Self {
+        let new = Self::new(manifest, PinnedDefaults::from_join(&join));
+        Self { record: Record::from_join(join), ..new }
     }
 
     /// Creates the record for a new cluster from its manifest.
@@ -150,7 +150,8 @@ pub struct Ports {
     /// Whether the first client and peer ports use TLS. If not, TLS uses the second ports. A port never
     /// serves both schemes.
     #[serde(default, skip_serializing_if = "Sides::is_default")]
-    pub secured: Sides<bool>,
+    #[serde(rename = "secured")]
+    pub uses_tls: Sides<bool>,
 }
 
 impl Ports {
@@ -172,7 +173,7 @@ impl Ports {
         };
 
         let is_tls = scheme == Scheme::Https;
-        if is_tls == *self.secured.get(side) {
+        if is_tls == *self.uses_tls.get(side) {
             first
         } else {
             first.saturating_add(SECOND_PORT_OFFSET)

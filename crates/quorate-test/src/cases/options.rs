@@ -67,7 +67,7 @@ pub fn options(cases: &mut Vec<Case>) {
     etcd("extraArgs: null, extraEnv: null", Accepted);
     for refused in REFUSED_FLAGS {
         for flag in refused.flags {
-            etcd(&format!("extraArgs: {{{flag}: x}}"), Refused(refused.why));
+            etcd(&format!("extraArgs: {{{flag}: x}}"), Refused(refused.reason));
         }
     }
     for (flag, field) in typed_flags() {

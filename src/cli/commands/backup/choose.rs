@@ -104,7 +104,7 @@ pub(crate) async fn for_store(
 
     let rivals: String = rivals
         .iter()
-        .map(|rival| format!("timeline {rival} now counts as a drill\n"))
+        .map(|competitor| format!("timeline {competitor} now counts as a drill\n"))
         .collect();
     exit::print(&format!("{rivals}a restore of cluster {owner} uses timeline {timeline}\n"))
 }

@@ -71,7 +71,7 @@ fn backup_time(text: &str) -> Result<BackupTime, &'static str> {
         return Ok(BackupTime(Some(time)));
     }
 
-    match BackupLocation::of_dir(text.trim_end_matches('/')) {
+    match BackupLocation::from_dir(text.trim_end_matches('/')) {
         Some(location) => Ok(BackupTime(Some(location.time))),
         None => Err("expected `latest`, or a TIME or LOCATION from `quorate backup list`"),
     }
@@ -135,13 +135,13 @@ pub(crate) async fn for_store(
             None => {
                 let selection = Selection { replaces: cluster_id, ..Selection::default() };
                 let timeline = latest(url, &timelines, &selection)?;
-                timeline.usable().next_back().map(|(backup, _)| backup.place.time)
+                timeline.usable().next_back().map(|(backup, _)| backup.location.time)
             }
             time => time,
         };
         for timeline in &timelines {
-            let named = timeline.backups.iter().filter(|backup| Some(backup.place.time) == time);
-            found.extend(named.map(|backup| (backup.place.clone(), backup.hold.clone())));
+            let named = timeline.backups.iter().filter(|backup| Some(backup.location.time) == time);
+            found.extend(named.map(|backup| (backup.location.clone(), backup.hold.clone())));
         }
     }
 

@@ -250,7 +250,7 @@ enum BackupState {
 
 impl ListedBackup {
     fn new(store: &Store, all: &[Timeline], timeline: &Timeline, backup: &Backup) -> Self {
-        let Backup { place: location, encoding, .. } = backup;
+        let Backup { location, encoding, .. } = backup;
         let manifest = backup.checked().ok();
         let even_if_damaged = backup.manifest.as_ref().ok();
 
@@ -263,7 +263,7 @@ impl ListedBackup {
             state: match manifest {
                 None if backup.archived => BackupState::Archived,
                 None => BackupState::Damaged,
-                Some(manifest) if manifest.bad => BackupState::Failed,
+                Some(manifest) if manifest.is_damaged => BackupState::Failed,
                 Some(manifest) if manifest.verified.is_some() => BackupState::Verified,
                 Some(_) => BackupState::Unverified,
             },

@@ -20,7 +20,8 @@ pub(crate) const VERB: &str = "preview";
 pub(crate) struct Query {
     pub source: BackupSource,
     /// The cluster's name in the store.
-    pub own: String,
+    #[serde(rename = "own")]
+    pub own_cluster: String,
     pub version: Option<EtcdVersion>,
     /// `spec.etcd.quotaBackendBytes`, or 0 for the default.
     pub quota: Option<i64>,
@@ -30,8 +31,8 @@ pub(crate) struct Query {
 
 /// Runs `quorate backup preview`.
 pub(crate) async fn in_pod(query: &str) -> Result<(), CommandError> {
-    let Query { source, own, version, quota, current } = serde_json::from_str(query)?;
-    let (source, selection) = request(&source, &own, version, current)?;
+    let Query { source, own_cluster, version, quota, current } = serde_json::from_str(query)?;
+    let (source, selection) = request(&source, &own_cluster, version, current)?;
     let origin = select_in_pod(&source, &selection).await.map_err(|error| as_in_guard(&error))?;
     let origin = origin.ok_or_else(|| CommandError::failed("no backups found"))?;
 

@@ -29,7 +29,7 @@ pub(crate) struct RecoverArgs {
     #[arg(long, value_name = "NAME")]
     pub member: Option<String>,
     #[command(flatten)]
-    pub(crate) place: PlaceArgs,
+    pub(crate) first_member: PlaceArgs,
     /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,

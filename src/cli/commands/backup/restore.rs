@@ -79,7 +79,7 @@ pub(crate) struct RestoreArgs {
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
     pub file: Option<PathBuf>,
     #[command(flatten)]
-    pub place: PlaceArgs,
+    pub first_member: PlaceArgs,
     /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
@@ -326,15 +326,15 @@ pub(crate) fn request(
     from: &BackupSource,
     name: &str,
     version: Option<EtcdVersion>,
-    (replaces, seen): (Option<ClusterId>, Option<i64>),
+    (replaces, highest_revision): (Option<ClusterId>, Option<i64>),
 ) -> Result<(Source, Selection), CommandError> {
     let at = from.at.as_deref().map(|at| target::parse(at, Timestamp::now())).transpose();
     let source = Source {
-        own: name.to_owned(),
+        own_cluster: name.to_owned(),
         url: quorate_standalone::backups::store_url(&from.store)?,
         cluster: from.cluster.clone(),
         at: at.map_err(CommandError::failed)?.flatten(),
-        seen,
+        highest_revision,
     };
 
     let timeline = from.timeline.as_deref().map(str::parse).transpose();

@@ -186,7 +186,7 @@ pub(crate) async fn run(cluster: &impl BackupAccess, args: &BackupArgs) -> Resul
 
     let progress = Progress::new();
     let on_progress = |stage, done, total| progress.show(stage, done, total);
-    let Outcome { place: location, manifest, older, .. } =
+    let Outcome { location, manifest, retention_summary, .. } =
         stoppable_until(deadline, async { Ok(back_up(cluster, &spec, &on_progress, &exit::warn).await?) })
             .await?;
     drop(progress);
@@ -197,7 +197,7 @@ pub(crate) async fn run(cluster: &impl BackupAccess, args: &BackupArgs) -> Resul
         bytes: manifest.size.cast_signed(),
         time: format!("{:.3}", manifest.time),
         verified: manifest.verified.is_some(),
-        retention: older,
+        retention: retention_summary,
     };
     summary.print(args.output)
 }

@@ -280,7 +280,11 @@ fn has_checked_encrypted_backup(timelines: &[(String, Timeline)], checked: &[Che
     timelines
         .iter()
         .flat_map(|(_, timeline)| &timeline.backups)
-        .filter(|backup| checked.iter().any(|part| part.finding.backup.as_ref() == Some(&backup.place)))
+        .filter(|backup| {
+            checked
+                .iter()
+                .any(|part| part.finding.backup.as_ref() == Some(&backup.location))
+        })
         .any(Backup::is_encrypted)
 }
 

@@ -76,7 +76,7 @@ impl AddArgs {
 }
 
 pub(super) async fn run(admin: &Admin, args: &AddArgs) -> Result<(), CommandError> {
-    let state = admin.survey().await?.replica.register;
+    let state = admin.survey().await?.replica.state;
     let host = args.host(&state).map_err(refused)?;
     check_issuers(
         &state.clone().into(),
@@ -123,7 +123,7 @@ async fn install_and_submit(
     etcd: &[PathBuf],
 ) -> Result<(), CommandError> {
     let hosts = std::slice::from_ref(host);
-    let installation = Installation::inspect(admin.folder.clone(), hosts).await?;
+    let installation = Installation::inspect(admin.dir.clone(), hosts).await?;
     // The host must be reachable over SSH, even if it is already part of the cluster.
     setup::check(&installation, None, &exit::note)?;
     installation.check_listen(hosts).await?;

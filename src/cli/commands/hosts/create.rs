@@ -75,10 +75,10 @@ impl Creation<'_> {
         let manifest = self.manifest;
         hosts::check_size(manifest.spec.size, hosts.len()).map_err(refused)?;
         changes::check_manifest(manifest, &self.settings(), None).map_err(refused)?;
-        let access = Access::of_hosts(&self.settings())?;
+        let access = Access::from_host_settings(&self.settings())?;
         setup::check(installation, None, &exit::note)?;
 
-        refuse_foreign_files(foreign_client_files(&self.admin().folder)?)?;
+        refuse_foreign_files(foreign_client_files(&self.admin().dir)?)?;
 
         if manifest.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt) {
             return self.adopt(&access).await;
@@ -112,10 +112,10 @@ impl Creation<'_> {
             if let Some(origin) = origin {
                 preview::run(origin, &manifest.spec, (None, None)).await?;
             }
-            return self.install(hosts, &replica.register.cluster).await.map(drop);
+            return self.install(hosts, &replica.state.cluster).await.map(drop);
         }
 
-        replica.register.hosts = self.install(hosts, &replica.register.cluster).await?;
+        replica.state.hosts = self.install(hosts, &replica.state.cluster).await?;
         // The users' passwords are sealed with the admin password, which the backup may replace.
         if let Some(origin) = &origin
             && let Some(credentials) = origin.credentials(&manifest.name).await?
@@ -169,8 +169,8 @@ impl Creation<'_> {
             return Ok(());
         }
 
-        let (joiner, source, access) = inspect_source(self.manifest, &self.admin().folder, false).await?;
-        let cluster = RecordFile::of_join(self.manifest, joiner.check(&source, &access)?.join);
+        let (joiner, source, access) = inspect_source(self.manifest, &self.admin().dir, false).await?;
+        let cluster = RecordFile::from_join(self.manifest, joiner.check(&source, &access)?.join);
         let entries = self.install(hosts, &cluster).await?;
         let mut replica = Replica::from(StoredState::new(cluster, entries));
         self.prepare(&mut replica).await?;
@@ -221,9 +221,9 @@ impl Creation<'_> {
     }
 
     /// Completes the initial cluster state, tests the ports between its hosts, and tries the spec on them.
-    async fn prepare(&self, Replica { register: state, .. }: &mut Replica) -> Result<(), CommandError> {
+    async fn prepare(&self, Replica { state, .. }: &mut Replica) -> Result<(), CommandError> {
         state.apply_settings(&self.settings())?;
-        let admin_password = ensure_password(&self.admin().folder)?;
+        let admin_password = ensure_password(&self.admin().dir)?;
         state.set_logins(self.logins.sealed(Some(&admin_password)));
 
         self.admin().check_ports(state, &state.hosts).await?;
@@ -231,7 +231,7 @@ impl Creation<'_> {
     }
 
     async fn bootstrap(&self, replica: &Replica) -> Result<(), CommandError> {
-        let Some(first) = replica.register.hosts.first() else {
+        let Some(first) = replica.state.hosts.first() else {
             return Err(refused("the manifest lists no hosts"));
         };
         Ok(self.admin().found(replica, first).await?)

@@ -48,7 +48,7 @@ impl Restorer for HostsRestorer<'_> {
     type Data = Data;
 
     async fn describe(&mut self) -> Result<Subject, CommandError> {
-        let RecordFile { name, spec, record, .. } = &self.cluster.replica.register.cluster;
+        let RecordFile { name, spec, record, .. } = &self.cluster.replica.state.cluster;
         let unreachable = self.cluster.unreachable_hosts().await?;
         let warning = (!unreachable.is_empty()).then(|| {
             format!(
@@ -73,7 +73,7 @@ impl Restorer for HostsRestorer<'_> {
     }
 
     async fn find(&mut self, from: BackupSource) -> Result<(Data, String), CommandError> {
-        let RecordFile { name, spec, record, .. } = &self.cluster.replica.register.cluster;
+        let RecordFile { name, spec, record, .. } = &self.cluster.replica.state.cluster;
         if let Some(warning) = self.cluster.check_store(&from.store).await? {
             exit::warn(&warning);
         }
@@ -90,9 +90,9 @@ impl Restorer for HostsRestorer<'_> {
         };
 
         let note = self.cluster.check_member().await?;
-        let cluster_id = self.cluster.replica.register.cluster.record.cluster_id;
+        let cluster_id = self.cluster.replica.state.cluster.record.cluster_id;
         let revision = self.cluster.revision().await?;
-        preview::run(origin, &self.cluster.replica.register.cluster.spec, (cluster_id, revision)).await?;
+        preview::run(origin, &self.cluster.replica.state.cluster.spec, (cluster_id, revision)).await?;
         restore::print_notes(note.as_slice())
     }
 

@@ -11,7 +11,7 @@ use crate::cli::{
 /// Stops the members on all hosts. Always asks for confirmation, because on a host the command could be
 /// mistaken for one that affects only that host.
 pub(crate) async fn down(admin: &Admin, wipe: bool, yes: bool) -> Result<(), CommandError> {
-    let mut state = admin.survey().await?.replica.register;
+    let mut state = admin.survey().await?.replica.state;
 
     let description = if wipe {
         "stopped, and their data will be DELETED"

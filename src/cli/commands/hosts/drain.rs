@@ -37,7 +37,7 @@ pub(super) async fn drain(
     admin: &Admin,
     DrainArgs { name, timeout, .. }: &DrainArgs,
 ) -> Result<(), CommandError> {
-    let state = admin.survey().await?.replica.register;
+    let state = admin.survey().await?.replica.state;
     let host = state.host(name)?;
     admin.drain(&state, host).await?;
 

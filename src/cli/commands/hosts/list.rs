@@ -53,7 +53,7 @@ enum State {
 
 pub(super) async fn run(admin: &Admin, output: Format) -> Result<(), CommandError> {
     let survey = admin.survey().await?;
-    let stored_state = &survey.replica.register;
+    let stored_state = &survey.replica.state;
     let (observed, status) = tokio::try_join!(admin.probe(&survey.replica), admin.status(&survey))?;
     if let Err(error) = &survey.engine {
         exit::warn(error);
@@ -110,7 +110,7 @@ fn state(
     is_running: bool,
     is_drained: bool,
 ) -> (State, Option<String>) {
-    if let Some(problem) = &host.trouble {
+    if let Some(problem) = &host.problem {
         return (State::Unusable, Some(problem.clone()));
     }
 

@@ -162,9 +162,9 @@ async fn remove_host(
     is_dead: bool,
 ) -> Result<(), CommandError> {
     let survey = admin.survey().await?;
-    let baseline = Baseline::new(survey.replica.register.cluster.spec.size, &admin.status(&survey).await?);
+    let baseline = Baseline::new(survey.replica.state.cluster.spec.size, &admin.status(&survey).await?);
     let replica = survey.replica;
-    let host = replica.register.host(name)?;
+    let host = replica.state.host(name)?;
 
     let is_reachable = admin.responds(host).await;
     if is_dead && is_reachable {
@@ -188,7 +188,7 @@ async fn remove_host(
     admin.request_change(request).await?;
 
     let hosts = admin.probe(&replica).await?.hosts;
-    let member = replica.register.member_on(host).map(|member| match choose(&hosts) {
+    let member = replica.state.member_on(host).map(|member| match choose(&hosts) {
         Ok(_) => format!("; member {} will be replaced on a spare host", member.name),
         Err(error) => format!("; member {} cannot be replaced yet: {error}", member.name),
     });

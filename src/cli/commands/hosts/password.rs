@@ -44,7 +44,7 @@ pub(super) async fn run(admin: &Admin, args: &RotatePasswordArgs) -> Result<(), 
     exit::print(&format!(
         "the new password of {ADMIN} is in {}; keep a copy with your backups\n\
          generated user passwords have changed too; passwords from password.file have not\n",
-        admin.folder.login().join("password").display()
+        admin.dir.login().join("password").display()
     ))
 }
 
@@ -54,7 +54,7 @@ fn is_rotated(Survey { replica, engine }: &Survey, generation: i64) -> bool {
     };
 
     let users = status.reason(ConditionType::AuthReady);
-    !replica.register.is_password_pending()
+    !replica.state.is_password_pending()
         && status.observed_generation >= Some(generation)
         && !matches!(users, Some(Reason::Changing | Reason::NotRead | Reason::RoleMissing))
 }

@@ -83,7 +83,7 @@ pub(crate) async fn up(args: &UpArgs, desired: Option<(String, Manifest)>) -> Re
 
     Box::pin(until_applied(admin, deadline)).await?;
     let (survey, status) = survey_with_users(admin).await?;
-    let state = &survey.replica.register;
+    let state = &survey.replica.state;
     print_warnings(state, &status, &admin.probe(&survey.replica).await?.desired);
 
     if let Some(joined) = status.joining() {
@@ -129,7 +129,7 @@ async fn create(
     manifest::check_new(text, manifest, file)?;
 
     let from = manifest.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
-    let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;
+    let logins = Logins::from_manifest(text, &manifest.name).map_err(refused)?;
     let creation = Creation { inspected, manifest, logins, etcd: &args.etcd, dry_run: args.dry_run };
     Box::pin(creation.run(from, Purpose::Bootstrap, Deadline::after(None))).await
 }
@@ -137,7 +137,7 @@ async fn create(
 /// Prints the cluster's health and the variables with which etcdctl connects.
 fn print_access(admin: &Admin, state: &StoredState, status: &ClusterStatus) -> Result<(), CommandError> {
     let spec = &state.cluster.spec;
-    let mut access = EtcdctlAccess::new(status, &admin.folder);
+    let mut access = EtcdctlAccess::new(status, &admin.dir);
     let by_certificate =
         access.uses_tls && !state.has_optional_client_certificates() && !Tls::server_only(spec.tls.as_ref());
     // If authentication was enabled before the adoption, no etcd user has the name in the certificate.
@@ -150,7 +150,7 @@ fn print_access(admin: &Admin, state: &StoredState, status: &ClusterStatus) -> R
     } else {
         "available"
     };
-    exit::print(&format!("the cluster is {health}: {}\n", access.export(&admin.folder)))
+    exit::print(&format!("the cluster is {health}: {}\n", access.export(&admin.dir)))
 }
 
 /// Fails unless the agents can use the backup store.
@@ -175,7 +175,7 @@ async fn try_store(admin: &Admin, state: &StoredState) -> Result<(), CommandErro
 /// Waits until the members match the stored spec. Each must serve, unless its host is drained or does not respond.
 async fn until_applied(admin: &Admin, deadline: Deadline) -> Result<(), CommandError> {
     let replica = admin.survey_with_retries().await?.replica;
-    let state = &replica.register;
+    let state = &replica.state;
 
     let mut baseline = Baseline { size: state.cluster.spec.size, down: Vec::new() };
     for (member, host) in state.placed() {
@@ -262,7 +262,7 @@ fn check_same_cluster(inspected: &Inspected, file: &Path) -> Result<(), CommandE
          its own directory with --dir{}",
         file.display(),
         known.cluster.name,
-        installation.admin.folder.root().display(),
+        installation.admin.dir.root().display(),
         names.join(", "),
         check_error.map(|error| format!("\n{error}")).unwrap_or_default()
     )))
@@ -292,7 +292,7 @@ pub(crate) async fn restore_with_manifest(
         manifest::show_changes(&manifest.name, &update.changes())?;
 
         let replica = update.into_restored_state().await?;
-        let cluster = Cluster::new(&inspected.installation.admin, replica, &args.place.etcd);
+        let cluster = Cluster::new(&inspected.installation.admin, replica, &args.first_member.etcd);
         let bootstrap = Bootstrap::from_manifest(manifest, false);
         return Box::pin(restore::run(HostsRestorer { cluster, bootstrap }, args)).await;
     }
@@ -313,8 +313,8 @@ pub(crate) async fn restore_with_manifest(
     let bootstrap = Bootstrap::from_manifest(manifest, true);
     let (from, purpose) = args.request(&manifest.name, manifest.spec.backup.as_ref(), bootstrap.as_ref())?;
 
-    let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;
-    let etcd = &args.place.etcd;
+    let logins = Logins::from_manifest(text, &manifest.name).map_err(refused)?;
+    let etcd = &args.first_member.etcd;
     let dry_run = args.prefix.dry_run;
     let creation = Creation { inspected: &inspected, manifest, logins, etcd, dry_run };
     Box::pin(creation.run(Some(&from), purpose, Deadline::after(args.timeout))).await?;

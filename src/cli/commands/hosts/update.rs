@@ -31,7 +31,7 @@ use crate::cli::{
 
 /// Parses the rest of a manifest.
 fn documents((text, manifest): &(String, Manifest)) -> Result<Documents<'_>, CommandError> {
-    let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;
+    let logins = Logins::from_manifest(text, &manifest.name).map_err(refused)?;
     Ok(Documents { manifest, logins })
 }
 
@@ -89,10 +89,10 @@ pub(super) async fn update(
 
     update.finish().await?;
 
-    let state = admin.survey_with_retries().await?.replica.register;
+    let state = admin.survey_with_retries().await?.replica.state;
     if state.cluster.record.cluster_id.is_none() && !state.cluster.spec.paused {
         until_or_rejected(admin, args.timeout, |survey| {
-            survey.replica.register.cluster.record.cluster_id.is_some()
+            survey.replica.state.cluster.record.cluster_id.is_some()
         })
         .await?;
     }
@@ -106,7 +106,7 @@ async fn until_or_rejected(
     timeout: Duration,
     done: fn(&Survey) -> bool,
 ) -> Result<(), CommandError> {
-    let state = admin.survey_with_retries().await?.replica.register;
+    let state = admin.survey_with_retries().await?.replica.state;
     let wait = until_observed(admin, timeout, async |survey| done(survey));
 
     tokio::select! {

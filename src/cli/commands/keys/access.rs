@@ -127,7 +127,7 @@ impl<C: ClusterAccess> KeyAccess for Direct<'_, C> {
             policy: record.spec.backup,
             quota: quota(&options_in_effect(&world)),
             clients: endpoints
-                .map(|endpoint| MemberClient::new(endpoint.clone(), http.clone(), None).patient())
+                .map(|endpoint| MemberClient::new(endpoint.clone(), http.clone(), None).with_long_deadlines())
                 .collect(),
             restore_command: vec!["quorate".into(), "restore".into(), "--dir".into(), dir],
         })

@@ -54,7 +54,7 @@ pub(super) async fn run(
         at: args.at(),
         source: args.source(&cluster.owner, cluster.policy.as_ref()).ok(),
         history: History::from_flags(flags.names_history, flags.cluster_id, args.names_store()),
-        etcd: &args.place.etcd,
+        etcd: &args.first_member.etcd,
     };
     let reader = Reader { access, cluster: &cluster, members: &members, prefix };
     let Comparison { before, after, mut differences } = reader.compare(&past, None, &[Side::Before]).await?;

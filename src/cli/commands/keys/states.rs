@@ -236,7 +236,7 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
 
         Ok(Query {
             source,
-            own: self.cluster.owner.clone(),
+            own_cluster: self.cluster.owner.clone(),
             cluster_id: self.members.id(),
             find_own: is_recorded && matches!(past.at, Some(RecoveryTarget::Time(_))),
             history: past.history,

@@ -75,7 +75,8 @@ impl History {
 pub(crate) struct Query {
     pub source: BackupSource,
     /// The running cluster's name in the store.
-    pub own: String,
+    #[serde(rename = "own")]
+    pub own_cluster: String,
     /// The running cluster's ID, which selects its timeline.
     pub cluster_id: ClusterId,
     /// Whether to send [`Message::Own`] if it applies.
@@ -131,7 +132,7 @@ async fn produce<Guard>(
     }
 
     check_store.await?;
-    let origin = select(&query.source, &query.own, None, (Some(query.cluster_id), None)).await?;
+    let origin = select(&query.source, &query.own_cluster, None, (Some(query.cluster_id), None)).await?;
     let origin = origin.ok_or_else(|| CommandError::failed("no backups found"))?;
     if query.find_own
         && let Some(revision) = own_revision(&origin, query.cluster_id).await?
@@ -173,7 +174,8 @@ async fn check_readable(origin: &Origin, etcd: PathBuf) -> Result<(), CommandErr
 
 /// Returns the requested revision, if it belongs to the running cluster. Refuses if two histories could be meant.
 async fn requested_own_revision(query: &Query) -> Result<Option<i64>, CommandError> {
-    let (source, mut selection) = request(&query.source, &query.own, None, (Some(query.cluster_id), None))?;
+    let (source, mut selection) =
+        request(&query.source, &query.own_cluster, None, (Some(query.cluster_id), None))?;
     // In a shared store, the history of a cluster with another name is not meant.
     if query.history == History::Unnamed {
         selection.optional = true;

@@ -37,10 +37,10 @@ pub(crate) async fn export(target: &Target, name: Option<&str>) -> Result<Export
     let mut authorities = Sides::default();
     for side in Side::ALL {
         let secret = server.secret(&labels::authority_secret(&name, side)).await?;
-        *authorities.get_mut(side) = Authorities::of(&secret);
+        *authorities.get_mut(side) = Authorities::from_entries(&secret);
     }
     let login = server.secret(&labels::login_secret(&name)).await?;
-    let password = Password::of_login(login.get("username"), login.get("password"));
+    let password = Password::from_login(login.get("username"), login.get("password"));
     let mut export = Export::new(status, &authorities, password.as_ref())?;
 
     let kubectl = kubectl_command(target, &server.namespace);

@@ -139,7 +139,7 @@ pub(super) async fn preview_restore(
     let quota = cluster.spec.get("etcd").and_then(|etcd| etcd.get("quotaBackendBytes"));
     let query = preview::Query {
         source,
-        own: format!("{}/{}", server.namespace, cluster.name_any()),
+        own_cluster: format!("{}/{}", server.namespace, cluster.name_any()),
         version: version.and_then(|version| version.parse().ok()),
         quota: Some(quota.and_then(serde_json::Value::as_i64).unwrap_or_default()),
         current: (status.cluster_id.as_deref().and_then(|id| cluster_id(id).ok()), status.revision),

@@ -54,7 +54,7 @@ pub(super) async fn collect_hosts(dir: HostDir) -> Vec<Part> {
     let mut parts = collect_state(&mut admin).await;
 
     let (name, state, is_current) = match with_deadline(admin.survey()).await {
-        Ok(survey) => ("cluster-state.yaml", Some(survey.replica.register), true),
+        Ok(survey) => ("cluster-state.yaml", Some(survey.replica.state), true),
         // The hosts can still be reached over SSH.
         Err(_) => ("last-known-cluster-state.yaml", admin.remembered().ok().flatten(), false),
     };

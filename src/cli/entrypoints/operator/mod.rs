@@ -73,7 +73,7 @@ pub(crate) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), Com
     let open_files = environment::raise_open_file_limit();
     let mut signals = StopSignals::listen()?;
 
-    let metrics = Arc::new(Metrics::of_operator());
+    let metrics = Arc::new(Metrics::for_operator());
     let health = Arc::new(Health::default());
     let listener = listen(args.http).await?;
     let serving = http::serve(listener, (Arc::clone(&metrics), Arc::clone(&health)));

@@ -77,7 +77,7 @@ impl Administrator {
                 let is_snapshot =
                     |file: &Path| file.file_name().unwrap().to_str().unwrap().starts_with("snapshot");
                 (
-                    files_below(newest.folder.as_ref())
+                    files_below(newest.dir.as_ref())
                         .into_iter()
                         .find(|file| is_snapshot(file))
                         .unwrap(),
@@ -217,8 +217,9 @@ impl Administrator {
         self.model.lost_from(0);
 
         let is_readable = |location: &BackupLocation| {
-            let (_, manifest) = manifests(location.folder.as_ref()).remove(0);
-            quorate_plan::version::Minor::of(&manifest.etcd_version) <= Some(super::site::VERSIONS[version])
+            let (_, manifest) = manifests(location.dir.as_ref()).remove(0);
+            quorate_plan::version::Minor::from_version(&manifest.etcd_version)
+                <= Some(super::site::VERSIONS[version])
         };
         match newest.filter(|(location, _)| !is_readable(location)) {
             Some((newest, _)) => self.wait_for_repair(&newest),
@@ -250,7 +251,8 @@ impl Administrator {
                     Err("the store was not checked".to_owned())
                 }
                 backup => {
-                    Ok(backup.map(|backup| (BackupLocation::of_dir(&backup.place).unwrap(), backup.revision)))
+                    Ok(backup
+                        .map(|backup| (BackupLocation::from_dir(&backup.place).unwrap(), backup.revision)))
                 }
             }
         })
@@ -259,8 +261,7 @@ impl Administrator {
     /// Waits until Quorate has taken a backup in place of one that no restore can use.
     fn wait_for_repair(&mut self, unusable: &BackupLocation) -> Checked {
         self.production.wait("Quorate has taken a new backup", |status| {
-            status.is("BackedUp")
-                && status.backup.as_ref().is_some_and(|backup| backup.place != unusable.folder)
+            status.is("BackedUp") && status.backup.as_ref().is_some_and(|backup| backup.place != unusable.dir)
         })?;
         self.model.stored(false);
         Ok(())

@@ -184,7 +184,7 @@ fn read_stopped(site: &Site) -> (Data, Vec<String>) {
         let etcd = TemporaryEtcd::start(&binaries, &name, &member.path(), &flags).await.unwrap();
         let (.., page) = etcd
             .client()
-            .page(&KeyRange::of_prefix(PREFIX.as_bytes()), 0, 1000)
+            .page(&KeyRange::from_prefix(PREFIX.as_bytes()), 0, 1000)
             .await
             .unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();

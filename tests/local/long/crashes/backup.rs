@@ -55,11 +55,11 @@ fn a_partial_backup_is_ignored_and_deleted_after_a_day() {
         names.filter(|name| name.starts_with("20")).collect::<Vec<_>>()
     };
     let newest =
-        || BackupLocation::of_dir(&format!("{}/{}", first.timeline_dir(), dirs().pop().unwrap())).unwrap();
+        || BackupLocation::from_dir(&format!("{}/{}", first.timeline_dir(), dirs().pop().unwrap())).unwrap();
 
     let old = backdated_copy(&first, 1);
     kill_at(&up, &[&back_up[..], &["--keep", "1d"]].concat(), "unlink", Some(&old.snapshot()));
-    assert_eq!(files::names(old.folder.as_ref()).unwrap(), ["snapshot.db"], "retention");
+    assert_eq!(files::names(old.dir.as_ref()).unwrap(), ["snapshot.db"], "retention");
     // Kill during the upload.
     kill_at(&up, &back_up, "rename", None);
     backdated_copy(&newest(), 2);

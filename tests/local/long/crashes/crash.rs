@@ -85,7 +85,7 @@ impl<T> FinalState<T> {
         Self { processes: 3, draining: 0, key: Some("through it all".into()), subject }
     }
 
-    async fn of(up: &Up, world: &World, subject: T) -> Self {
+    async fn read(up: &Up, world: &World, subject: T) -> Self {
         let mut client = connect(&world.members[0].client_url).await.unwrap();
         let read = client.get("kept", None).await.unwrap();
         Self {
@@ -153,7 +153,7 @@ fn resize(binary: &Binary, scenario: &mut Scenario) -> FinalState<Resized> {
             dirs: member_dirs(&up.dir()).len(),
             replaced_is_gone: !up.member_dir(&replaced).exists(),
         };
-        FinalState::of(&up, &world, resized).await
+        FinalState::read(&up, &world, resized).await
     })
 }
 
@@ -196,7 +196,7 @@ fn roll([first, second, third]: &[Binary; 3], scenario: &mut Scenario) -> FinalS
             members: world.members.iter().map(member).collect(),
             snapshots: ["3.6", "3.7"].iter().all(is_kept),
         };
-        FinalState::of(&up, &world, rolled).await
+        FinalState::read(&up, &world, rolled).await
     })
 }
 
@@ -214,7 +214,7 @@ fn switch_tls(binary: &Binary, scenario: &mut Scenario) -> FinalState<TlsSwitche
     let up = Up::prepare(binary, 3);
     let write = |tls: &str| up.write_manifest(&format!("{{size: 3, version: {}, {tls}}}", binary.version));
     write(PLAIN);
-    let policy = || Policy { spread: Duration::from_secs(1), ..fast_policy() };
+    let policy = || Policy { propagation_delay: Duration::from_secs(1), ..fast_policy() };
     runtime().block_on(async {
         let mut world = drive(&up, policy(), PHASE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(3)).await;
         put_key(&world).await;
@@ -247,7 +247,7 @@ fn switch_tls(binary: &Binary, scenario: &mut Scenario) -> FinalState<TlsSwitche
             }
             issuers.push(issuer(&world));
         }
-        FinalState::of(&up, &world, TlsSwitched { authorities, rotated: issuers[0] != issuers[1] }).await
+        FinalState::read(&up, &world, TlsSwitched { authorities, rotated: issuers[0] != issuers[1] }).await
     })
 }
 

@@ -35,8 +35,11 @@ fn an_operator_that_crashes_after_each_step_converges_and_then_writes_nothing() 
             steps.join(" "),
             "RoleAdd RoleGrantPermission RoleGrantPermission UserAdd UserGrantRole AuthEnable"
         );
-        let mut engine =
-            engine(&up, Policy { compare: Duration::ZERO, sample: Duration::ZERO, ..fast_policy() }).await;
+        let mut engine = engine(
+            &up,
+            Policy { comparison_interval: Duration::ZERO, sample_interval: Duration::ZERO, ..fast_policy() },
+        )
+        .await;
         let mut indices = Vec::new();
         while indices.len() < 10 {
             let pass = engine.pass().await.unwrap();

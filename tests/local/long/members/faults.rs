@@ -138,7 +138,7 @@ fn a_learner_that_never_catches_up_is_replaced() {
     runtime().block_on(async {
         form(&up).await;
         resize(&up, 5);
-        let policy = Policy { learner: Duration::from_secs(15), ..fast_policy() };
+        let policy = Policy { learner_timeout: Duration::from_secs(15), ..fast_policy() };
         let (mut frozen, mut removed) = (None, Vec::new());
         let freeze = |_: &World, step: &Step, result: &Result<(), _>| {
             match step {
@@ -192,7 +192,7 @@ fn a_learner_whose_directory_is_deleted_before_it_starts_is_replaced() {
 fn a_cluster_that_never_forms_is_bootstrapped_again_with_new_names() {
     let up = Up::prepare(&binary(Minor::V3_6), 3);
     runtime().block_on(async {
-        let policy = Policy { bootstrap: Duration::from_secs(3), ..fast_policy() };
+        let policy = Policy { bootstrap_timeout: Duration::from_secs(3), ..fast_policy() };
         let mut first = Vec::new();
         let freeze = |_: &World, step: &Step, result: &Result<(), _>| {
             if let Step::Start { name, .. } = step

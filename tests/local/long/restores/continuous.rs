@@ -22,7 +22,7 @@ fn gaps_in_the_change_log_are_reported() {
     let (mut up, url) = (recorded(Minor::V3_6, &store), store.display().to_string());
     wait_recorded(&store, put(&up, "recorded"));
 
-    let first = format!("/{}", manifests(&store)[0].0.folder);
+    let first = format!("/{}", manifests(&store)[0].0.dir);
     let output = succeeds(&restore(&Up::prepare(&up.binary, 3), &first, &[]));
     assert!(
         !output.contains("the change log"),

@@ -102,7 +102,7 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     assert_eq!(manifest.hash_kv, None, "a hash would confirm a guess of the data");
     assert_contains_all(&up.succeed(&["backup", "list"]), &["ENCODING", "plain", "zstd+age", "restorable"]);
     up.wait("the store check finds the backup", SECONDS(60), |status| {
-        let newest = status.backup.as_ref().filter(|backup| backup.place == location.folder);
+        let newest = status.backup.as_ref().filter(|backup| backup.place == location.dir);
         status.is("BackedUp") && newest.is_some_and(|backup| backup.restorable.is_some())
     });
     refuses_without_key(&up);
@@ -148,7 +148,8 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     configure(&mut up, &policy(&store, ""));
     wait_recorded(&store, last);
     assert!(
-        manifests(&store).len() == 2 && log(&store).iter().all(|name| name.life == location.timeline_dir())
+        manifests(&store).len() == 2
+            && log(&store).iter().all(|name| name.timeline_dir == location.timeline_dir())
     );
     assert_eq!(
         restored(&up, url, &["--identity", &stranger.file, "--identity", &first.file]),
@@ -159,7 +160,7 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     assert_eq!(report.lines().filter(|line| line.ends_with("ok")).count(), 4, "{report}");
 
     // Damage is called damage, and the older backup with the log takes over.
-    for file in [snapshot, format!("{}/secrets.json.age", location.folder)] {
+    for file in [snapshot, format!("{}/secrets.json.age", location.dir)] {
         let intact = fs::read(&file).unwrap();
         let mut damaged = intact.clone();
         damaged[40] ^= 1;
@@ -181,7 +182,7 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
         &up.succeed(&["backup", "--to", other.to_str().unwrap(), "--keep", "1d"]),
         &["1 older than 1d deleted"],
     );
-    assert!(!Path::new(&old.folder).exists());
+    assert!(!Path::new(&old.dir).exists());
 
     // A private key in the wrong place is refused without being repeated.
     let private = first.private();

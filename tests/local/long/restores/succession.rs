@@ -198,6 +198,6 @@ fn the_change_log_outweighs_the_slow_clock_of_a_backup() {
     let (late, _) = manifests(store.path()).pop().unwrap();
     let claimed = target - SignedDuration::from_millis(2);
     let misdated = BackupLocation::new(url, late.owner.clone(), late.cluster_id, claimed);
-    fs::rename(&late.folder, format!("/{}", misdated.folder)).unwrap();
+    fs::rename(&late.dir, format!("/{}", misdated.dir)).unwrap();
     assert_eq!(restored(&up, url, &target.to_string()).0, before);
 }

@@ -88,7 +88,7 @@ fn an_archived_change_log_does_not_mark_its_backup_as_damaged() {
     drop(up);
 
     let bucket = Bucket::start(|request, _| {
-        let is_archived = request.method == "GET" && SegmentName::of(&request.key).is_some();
+        let is_archived = request.method == "GET" && SegmentName::from_key(&request.key).is_some();
         is_archived.then_some((403, "InvalidObjectState", "The object is archived"))
     });
     upload(store.path(), &bucket, "etcd");

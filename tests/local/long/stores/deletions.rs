@@ -40,6 +40,6 @@ fn backups_continue_after_deleting_a_million_keys() {
     manifests(store.path())
         .iter()
         .skip(1)
-        .for_each(|(later, _)| std::fs::remove_dir_all(&later.folder).unwrap());
+        .for_each(|(later, _)| std::fs::remove_dir_all(&later.dir).unwrap());
     assert_eq!(restored(&up, url, "latest").0, left);
 }

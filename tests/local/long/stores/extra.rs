@@ -113,13 +113,13 @@ fn an_extra_backup_expires_unless_it_is_kept_or_follows_a_gap() {
     // If both have left the retention period, the ordinary backup stays as the base of the change log.
     for (day, (location, _)) in (1..).zip(manifests(store)) {
         backdated_copy(&location, day);
-        fs::remove_dir_all(&location.folder).unwrap();
+        fs::remove_dir_all(&location.dir).unwrap();
     }
     up.succeed(&["backup", "--keep", "14d"]);
     assert_eq!(backups(store), [(1, false), (3, false)]);
 
     next("c");
-    up.succeed(&["backup", "keep", "--backup", &manifests(store).pop().unwrap().0.folder]);
+    up.succeed(&["backup", "keep", "--backup", &manifests(store).pop().unwrap().0.dir]);
     next("d");
     let lost = log(store).into_iter().find(|segment| segment.last == 5).unwrap();
     fs::remove_file(lost.key()).unwrap();

@@ -41,7 +41,8 @@ fn add_history(bucket: &Bucket, base: &BackupLocation, segments: i64) -> i64 {
     let end = manifest["revision"].as_i64().unwrap();
     for back in 0..=segments {
         let (revision, time) = (end - back, base.time - SignedDuration::from_secs(10 * back));
-        let name = SegmentName { life: base.timeline_dir().into(), first: revision, last: revision, time };
+        let name =
+            SegmentName { timeline_dir: base.timeline_dir().into(), first: revision, last: revision, time };
         objects.insert(name.key(), vec![0; 40]);
         if back > 0 && back % (segments / BACKUPS) == 0 {
             let location = BackupLocation::new("etcd", base.owner.clone(), base.cluster_id, time);
@@ -70,11 +71,21 @@ fn a_month_of_history_costs_at_most_twice_as_much_as_a_day() {
     succeeds(&restore(&up, history.snapshot().to_str().unwrap(), &[]));
     serve(&mut up);
     wait_for(&up, "Recording", "True", &[]);
-    let base = bucket.state().objects.keys().find_map(|key| BackupLocation::of(key)).unwrap();
+    let base = bucket
+        .state()
+        .objects
+        .keys()
+        .find_map(|key| BackupLocation::from_key(key))
+        .unwrap();
     let (revision, time) = (put(&up, "key"), Timestamp::now() + SignedDuration::from_secs(3));
     wait_until("a later mark is stored", || {
         let is_later = |mark: Mark| mark.revision == revision && mark.time > time;
-        bucket.state().objects.keys().filter_map(|key| Mark::of(key)).any(is_later)
+        bucket
+            .state()
+            .objects
+            .keys()
+            .filter_map(|key| Mark::from_key(key))
+            .any(is_later)
     });
     up.environment.push(("AWS_ACCESS_KEY_ID".into(), "counted".into()));
     let (store, recent) = (Store::open(URL, &up.environment).unwrap(), bucket.state().objects.clone());

@@ -38,7 +38,7 @@ fn a_recorder_checks_only_its_own_cluster_and_store() {
     };
     wait_until("the recorder responds", || ask(url, backup.cluster_id, Minor::V3_6).is_some());
     let Checked { status, needs_backup } = ask(url, backup.cluster_id, Minor::V3_6).unwrap();
-    assert_eq!((status.newest.unwrap().place, status.problem, needs_backup), (backup.folder, None, false));
+    assert_eq!((status.newest.unwrap().place, status.problem, needs_backup), (backup.dir, None, false));
     assert!(ask(url, backup.cluster_id, Minor::V3_5).unwrap().needs_backup);
     assert_eq!(ask("/another", backup.cluster_id, Minor::V3_6), None);
     assert_eq!(ask(url, ClusterId(1), Minor::V3_6), None);

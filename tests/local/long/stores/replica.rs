@@ -34,11 +34,11 @@ fn replicate<'o>(store: &Path, replica: &Path, arrived: impl IntoIterator<Item =
 /// Returns the revision that a new cluster would get, which is 0 if it starts empty, or `None` if it is refused.
 fn selected(replica: &Path, selection: Selection) -> Option<i64> {
     let source = Source {
-        own: "demo".into(),
+        own_cluster: "demo".into(),
         url: replica.display().to_string(),
         cluster: None,
         at: None,
-        seen: None,
+        highest_revision: None,
     };
     match runtime().block_on(Origin::select(&source, &selection, &[])).ok()? {
         Some(Origin::Backup(_, found, _)) => Some(found.branch.revision),

@@ -168,7 +168,7 @@ impl<E: Display, B: AsyncFn() -> Result<Outcome, E>> Supervision<'_, B> {
     async fn take_base_backup(&self) -> Next {
         self.health.starting();
         let reason = match (self.back_up)().await {
-            Ok(Outcome { place: location, .. }) => {
+            Ok(Outcome { location, .. }) => {
                 info!(location, "created the base backup for the change log");
                 self.has_new_backup.store(true, Relaxed);
                 return Next::Resume;

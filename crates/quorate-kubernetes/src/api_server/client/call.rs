@@ -11,7 +11,7 @@ pub struct Call {
 
 impl Call {
     /// Classifies a request by its method, path and query.
-    pub fn of(method: &str, path: &str, query: Option<&str>) -> Self {
+    pub fn from_request(method: &str, path: &str, query: Option<&str>) -> Self {
         let mut parts = path.split('/').filter(|part| !part.is_empty());
         let rest: Vec<_> = match parts.next() {
             Some("api") => parts.skip(1).collect(),
@@ -87,7 +87,7 @@ mod tests {
             let (path, query) = address
                 .split_once('?')
                 .map_or((address, None), |(path, query)| (path, Some(query)));
-            let call = Call::of(method, path, query);
+            let call = Call::from_request(method, path, query);
             assert_eq!((call.verb, &*call.kind), (verb, kind), "{method} {address}");
         }
     }

@@ -80,7 +80,7 @@ where
     }
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
-        let call = Call::of(request.method().as_str(), request.uri().path(), request.uri().query());
+        let call = Call::from_request(request.method().as_str(), request.uri().path(), request.uri().query());
         let start = Instant::now();
         let pending = self.inner.call(request);
         let metrics = Arc::clone(&self.metrics);

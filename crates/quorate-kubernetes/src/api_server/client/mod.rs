@@ -138,7 +138,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
         tokio::spawn(async move { axum::serve(listener, app).await });
-        let metrics = Arc::new(Metrics::of_operator());
+        let metrics = Arc::new(Metrics::for_operator());
         let client = client(Config::new(address.parse().unwrap()), Arc::clone(&metrics)).unwrap();
         (client, metrics)
     }
@@ -192,7 +192,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_endless_response_times_out_unless_it_is_a_watch() {
-        let pods: Api<Pod> = Api::namespaced(endless(Arc::new(Metrics::of_operator())), "a");
+        let pods: Api<Pod> = Api::namespaced(endless(Arc::new(Metrics::for_operator())), "a");
         let start = tokio::time::Instant::now();
         assert!(pods.get("b").await.is_err());
         assert_eq!(start.elapsed().as_secs(), 30);

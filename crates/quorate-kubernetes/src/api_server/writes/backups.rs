@@ -55,6 +55,6 @@ impl ApiWriter {
     /// Sets the annotation [`RESULT`] of an EtcdBackup, and returns the updated object.
     pub(crate) async fn write_backup_result(&self, backup: &EtcdBackup, result: &str) -> Result<EtcdBackup> {
         let change = json!({ "metadata": { "annotations": { RESULT: result } } });
-        self.patch(&Identity::of(&backup.metadata), change).await
+        self.patch(&Identity::from_metadata(&backup.metadata), change).await
     }
 }

@@ -89,7 +89,7 @@ impl ApiWriter {
     ) -> Result<Secret> {
         let metadata =
             json!({ "resourceVersion": secret.metadata.resource_version, "ownerReferences": owners });
-        self.patch(&Identity::of(&secret.metadata), json!({ "metadata": metadata }))
+        self.patch(&Identity::from_metadata(&secret.metadata), json!({ "metadata": metadata }))
             .await
     }
 
@@ -107,7 +107,7 @@ impl ApiWriter {
         let spec = patch::replacing(&json!(found.spec), json!(desired.spec));
 
         let change = json!({ "metadata": metadata, "spec": spec });
-        self.patch::<Certificate>(&Identity::of(&found.metadata), change)
+        self.patch::<Certificate>(&Identity::from_metadata(&found.metadata), change)
             .await
             .map(drop)
     }

@@ -37,7 +37,7 @@ impl ApiWriter {
             .map_err(|source| failed::<K>("apply", &object.name_any(), source));
         let metadata = self.track_terminating(object.namespace(), result)?;
 
-        store.wrote(ObjectView::of(metadata));
+        store.wrote(ObjectView::new(metadata));
         Ok(())
     }
 

@@ -50,8 +50,8 @@ macro_rules! impl_cached_kind {
 }
 
 impl_cached_kind! {
-    EtcdCluster => clusters: ClusterView, |cluster| ClusterView::of(Ok(cluster));
-    EtcdMember => members: MemberEntry, |member| MemberEntry::of(Ok(member));
+    EtcdCluster => clusters: ClusterView, |cluster| ClusterView::new(Ok(cluster));
+    EtcdMember => members: MemberEntry, |member| MemberEntry::new(Ok(member));
     PersistentVolumeClaim => claims: PvcView, PvcView::from_pvc;
     Pod => pods: PodView, PodView::from_pod;
 }

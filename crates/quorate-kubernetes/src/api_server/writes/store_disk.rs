@@ -53,7 +53,7 @@ impl ApiWriter {
             return Ok(());
         }
 
-        self.delete_unused::<Pod>(&Identity::of(&pod.metadata)).await
+        self.delete_unused::<Pod>(&Identity::from_metadata(&pod.metadata)).await
     }
 
     /// Returns the Pod as it has to be created if it mounts a store. A failed read only leaves the choice to the scheduler.

@@ -67,7 +67,7 @@ impl ApiWriter {
             other => return other,
         };
 
-        let identity = Identity::of(&pod.metadata);
+        let identity = Identity::from_metadata(&pod.metadata);
         let explanation = if pod.spec.node_name.is_some() {
             let warning = self.start_warning(&identity).await;
             warning.map(|event| format!("{}: {}", event.reason, event.message))

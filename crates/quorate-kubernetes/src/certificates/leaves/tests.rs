@@ -27,10 +27,10 @@ fn add_ca(stored: &mut BTreeMap<String, String>, at: Timestamp) -> Authorities {
     let known = if stored.is_empty() {
         Authorities::default()
     } else {
-        Authorities::of(stored)
+        Authorities::from_entries(stored)
     };
     apply(known.with_another("demo", at, 10 * YEAR).unwrap(), stored);
-    Authorities::of(stored)
+    Authorities::from_entries(stored)
 }
 
 fn source(authorities: Authorities) -> CertificateSource {
@@ -52,7 +52,8 @@ fn external_source(
         ("tls.key", issued.key.reveal().to_owned()),
     ];
     let entries = entries.map(|(name, text)| (name.to_owned(), text)).into();
-    let pki::ExternalCertificate { authorities, leaf } = pki::ExternalCertificate::of(&entries, now());
+    let pki::ExternalCertificate { authorities, leaf } =
+        pki::ExternalCertificate::from_entries(&entries, now());
     let ids: BTreeSet<_> = trusted.iter().map(|ca| ca.id().clone()).collect();
     CertificateSource {
         authorities,
@@ -112,15 +113,17 @@ fn a_member_gets_a_certificate_and_keeps_it_until_renewal() {
     for name in ["demo-a.demo-peers.ns.svc.cluster.local", "demo-peers.ns.svc.cluster.local", "127.0.0.1"] {
         assert!(leaf.names.iter().any(|san| san == name), "{name}: {:?}", leaf.names);
     }
-    let again = |data: &SecretData, at| due(&member, data, Authorities::of(&stored), at).unwrap();
+    let again = |data: &SecretData, at| due(&member, data, Authorities::from_entries(&stored), at).unwrap();
     assert_eq!(again(&data, now()), [""; 0]);
     assert_eq!(again(&data, now() + YEAR * 2 / 3), ["peer.crt", "peer.key"], "renewed in time");
     let mut corrupt = data.clone();
     corrupt.insert("peer.key".into(), "garbage".into());
     assert_eq!(again(&corrupt, now()), ["peer.crt", "peer.key"]);
-    assert!(observe_member_leaf("demo-a", &corrupt, Side::Peer, &Authorities::of(&stored)).is_none());
+    assert!(
+        observe_member_leaf("demo-a", &corrupt, Side::Peer, &Authorities::from_entries(&stored)).is_none()
+    );
     assert_eq!(
-        observe_member_leaf("demo-a", &data, Side::Peer, &Authorities::of(&stored))
+        observe_member_leaf("demo-a", &data, Side::Peer, &Authorities::from_entries(&stored))
             .unwrap()
             .holder,
         "demo-a"
@@ -132,19 +135,23 @@ fn the_ca_bundle_follows_the_member_template_through_a_rotation() {
     let mut stored = BTreeMap::new();
     let old = ids(&add_ca(&mut stored, now()));
     let mut data = SecretData::new();
-    apply(entries(&member(&old), &data, Authorities::of(&stored), now()).unwrap(), &mut data);
+    apply(entries(&member(&old), &data, Authorities::from_entries(&stored), now()).unwrap(), &mut data);
     let later = now() + Duration::from_secs(60);
     let both = ids(&add_ca(&mut stored, later));
-    assert_eq!(due(&member(&old), &data, Authorities::of(&stored), later).unwrap(), [""; 0], "same template");
-    apply(entries(&member(&both), &data, Authorities::of(&stored), later).unwrap(), &mut data);
+    assert_eq!(
+        due(&member(&old), &data, Authorities::from_entries(&stored), later).unwrap(),
+        [""; 0],
+        "same template"
+    );
+    apply(entries(&member(&both), &data, Authorities::from_entries(&stored), later).unwrap(), &mut data);
     assert_eq!(pki::bundle(&data["peer-ca.crt"]).unwrap().len(), 2);
     apply(Authorities::appointing(&both[1]), &mut stored);
-    let files = due(&member(&both), &data, Authorities::of(&stored), later).unwrap();
+    let files = due(&member(&both), &data, Authorities::from_entries(&stored), later).unwrap();
     assert_eq!(files, ["peer.crt", "peer.key"], "reissued");
-    apply(entries(&member(&both), &data, Authorities::of(&stored), later).unwrap(), &mut data);
+    apply(entries(&member(&both), &data, Authorities::from_entries(&stored), later).unwrap(), &mut data);
     apply(Authorities::without(&both[0]), &mut stored);
-    assert_eq!(due(&member(&both), &data, Authorities::of(&stored), later).unwrap(), [""; 0]);
-    let files = due(&member(&both[1..]), &data, Authorities::of(&stored), later).unwrap();
+    assert_eq!(due(&member(&both), &data, Authorities::from_entries(&stored), later).unwrap(), [""; 0]);
+    let files = due(&member(&both[1..]), &data, Authorities::from_entries(&stored), later).unwrap();
     assert_eq!(files, ["peer-ca.crt"]);
 }
 
@@ -159,9 +166,9 @@ fn without_a_ca_existing_certificates_are_kept_and_none_is_issued() {
     apply(entries(&member, &data, known, now()).unwrap(), &mut data);
     let mut keyless = stored.clone();
     keyless.retain(|name, _| !name.ends_with(".key"));
-    assert_eq!(due(&member, &data, Authorities::of(&keyless), now()).unwrap(), [""; 0]);
+    assert_eq!(due(&member, &data, Authorities::from_entries(&keyless), now()).unwrap(), [""; 0]);
     data.remove("peer.key");
-    let message = due(&member, &data, Authorities::of(&keyless), now()).unwrap_err();
+    let message = due(&member, &data, Authorities::from_entries(&keyless), now()).unwrap_err();
     assert!(message.contains("cannot issue peer certificates"), "{message}");
 }
 

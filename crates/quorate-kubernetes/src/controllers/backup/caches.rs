@@ -34,7 +34,7 @@ impl WorkerView {
         let cluster = [labels::RECORDS, labels::BACKUP_OF]
             .iter()
             .find_map(|label| pod.labels().get(*label));
-        let identity = Identity { cluster: cluster.cloned(), ..Identity::of(&pod.metadata) };
+        let identity = Identity { cluster: cluster.cloned(), ..Identity::from_metadata(&pod.metadata) };
 
         // Each cluster keeps several such Pods for their logs, and their EtcdBackups never read them from the cache.
         if has_terminated(&pod)
@@ -94,7 +94,7 @@ impl<'c> Caches<'c> {
 
     /// Returns the EtcdBackups of a cluster.
     pub(crate) fn backups_of(&self, cluster: &Key) -> Vec<Arc<EtcdBackup>> {
-        let backups = self.backups.of_cluster(&cluster.namespace, &cluster.name);
+        let backups = self.backups.for_cluster(&cluster.namespace, &cluster.name);
         backups.iter().filter_map(|backup| backup.object.clone()).collect()
     }
 

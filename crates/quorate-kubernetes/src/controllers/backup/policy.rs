@@ -111,7 +111,7 @@ impl<'p> Policies<'p> {
 
         let has_pods = [recorders, workers]
             .iter()
-            .any(|pods| !pods.of_cluster(&key.namespace, &key.name).is_empty());
+            .any(|pods| !pods.for_cluster(&key.namespace, &key.name).is_empty());
         has_pods || credentials::are_awaited(&cluster)
     }
 
@@ -484,13 +484,13 @@ impl<'p> Policies<'p> {
         let now = Timestamp::now();
 
         for store in [recorders, workers] {
-            for view in store.of_cluster(&key.namespace, &key.name) {
+            for view in store.for_cluster(&key.namespace, &key.name) {
                 shared.writer.reschedule(&view.pod).await?;
             }
         }
 
         for (store, is_short_lived) in [(recorders, false), (workers, true)] {
-            let pods = store.of_cluster(&key.namespace, &key.name);
+            let pods = store.for_cluster(&key.namespace, &key.name);
             for view in pods.iter().filter(|view| !view.identity.deleting) {
                 let name = &view.identity.name;
                 let is_ownerless = is_managed(&view.pod) && view.pod.owner_references().is_empty();
@@ -524,7 +524,11 @@ impl<'p> Policies<'p> {
 
         shared
             .writer
-            .annotate_cluster(&Identity::of(&cluster.metadata), labels::OPERATOR_IMAGE, &shared.image)
+            .annotate_cluster(
+                &Identity::from_metadata(&cluster.metadata),
+                labels::OPERATOR_IMAGE,
+                &shared.image,
+            )
             .await
     }
 }

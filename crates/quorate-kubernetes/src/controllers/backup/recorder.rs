@@ -108,7 +108,7 @@ impl Recorders {
         let is_lost = match &pod.spec.node_name {
             Some(node) if liveness.needs_node(pod) && view.is_older_than(POD_STARTUP, now) => {
                 let host = self.nodes.host(&caches.shared.writer, node, true, false).await;
-                host.trouble.is_some()
+                host.problem.is_some()
             }
             _ => liveness.is_lost(pod),
         };
@@ -235,7 +235,7 @@ pub(super) async fn reconcile(
 ) -> Result<Option<Recording>, CallError> {
     let now = Timestamp::now();
     let policy = cluster.spec.backup.as_ref().filter(|policy| policy.continuous);
-    let mut pods = caches.recorders.of_cluster(&key.namespace, &key.name);
+    let mut pods = caches.recorders.for_cluster(&key.namespace, &key.name);
     pods.retain(|view| is_owned_by(&view.pod, cluster) && !view.identity.deleting);
 
     if !cluster.spec.paused {
@@ -326,7 +326,7 @@ async fn ensure_running(
 
         // A Pod on a dead node stays until the node is deleted, so a template that leads back to it must not add more.
         let node = &view.pod.spec.node_name;
-        let pods = caches.recorders.of_cluster(&key.namespace, &key.name);
+        let pods = caches.recorders.for_cluster(&key.namespace, &key.name);
         let terminating_on_node = pods
             .iter()
             .filter(|other| other.identity.deleting && other.pod.spec.node_name == *node)

@@ -78,7 +78,8 @@ fn open_scheduled_time(
         .max()
         .unwrap_or_default();
 
-    let schedule = schedule::spread(&policy.schedule, &Identity::of(&cluster.metadata).key().to_string());
+    let schedule =
+        schedule::spread(&policy.schedule, &Identity::from_metadata(&cluster.metadata).key().to_string());
     while let Due::Since(time) = schedule::due(&schedule, last, now) {
         // The backup of this time exists if the clocks of the operator and the API server have differed.
         let backup = render::scheduled_backup(cluster, policy, time);

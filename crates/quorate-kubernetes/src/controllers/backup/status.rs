@@ -218,7 +218,7 @@ fn describe(stage: &Stage) -> (Reason, String) {
 }
 
 fn describe_outcome(outcome: &Outcome) -> (Reason, String) {
-    if let Some(reason) = &outcome.unproven {
+    if let Some(reason) = &outcome.verification_error {
         return (Reason::VerificationFailed, reason.clone());
     }
     if outcome.manifest.verified.is_none() {
@@ -226,7 +226,7 @@ fn describe_outcome(outcome: &Outcome) -> (Reason, String) {
     }
 
     let mut message = "a test restore of the backup matched the cluster's data".to_owned();
-    if let Some(older) = &outcome.older {
+    if let Some(older) = &outcome.retention_summary {
         message += &format!("; other backups: {older}");
     }
     (Reason::Verified, message)
@@ -262,7 +262,7 @@ pub(crate) fn status(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -
             condition("Complete", reason.is_complete()),
             condition("Failed", reason.is_failure()),
         ],
-        place: outcome.map(|outcome| outcome.place.clone()),
+        place: outcome.map(|outcome| outcome.location.clone()),
         revision: manifest.map(|manifest| manifest.revision),
         bytes,
         size: bytes.map(amount),

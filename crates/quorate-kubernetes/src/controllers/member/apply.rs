@@ -287,7 +287,7 @@ impl MemberController {
                         self.label::<PersistentVolumeClaim>(&pvc.identity, member).await?;
                     }
                 }
-                MemberPlan::DeletePod { why: reason } => {
+                MemberPlan::DeletePod { reason } => {
                     info!(member = name, namespace, reason, "member Pod terminated; recreating it");
                     if let Some(pod) = pod {
                         self.shared.writer.delete_unused::<Pod>(&pod.identity).await?;

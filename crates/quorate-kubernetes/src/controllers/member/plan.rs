@@ -19,7 +19,7 @@ pub(crate) enum MemberPlan {
     /// Delete a terminated Pod immediately so that it can be recreated.
     DeletePod {
         /// Why the Pod terminated.
-        why: String,
+        reason: String,
     },
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn decide(
         Some(pod) if pod.owner.as_ref() != Some(&member.identity.uid) => {}
         // The kubelet would also remove a Pod that is being deleted, but its cleanup takes a second or more.
         Some(pod) if pod.has_terminated() && !pod.released => actions.push(MemberPlan::DeletePod {
-            why: pod
+            reason: pod
                 .message
                 .clone()
                 .unwrap_or_else(|| format!("the Pod's phase is {}", pod.phase)),

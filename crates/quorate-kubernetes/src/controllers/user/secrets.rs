@@ -90,7 +90,7 @@ impl<'u> UserSecrets<'u> {
                 return true;
             }
 
-            users.of_cluster(&cluster.namespace, &cluster.name).iter().any(|user| {
+            users.for_cluster(&cluster.namespace, &cluster.name).iter().any(|user| {
                 let last = checked.get(&user.cluster).and_then(|checks| checks.get(&user.identity.uid));
                 !last.is_some_and(SecretCheck::is_recent)
             })
@@ -105,7 +105,7 @@ impl<'u> UserSecrets<'u> {
         let mut round = Round { before, ..Round::default() };
 
         let mut result = Ok(None);
-        for user in users.of_cluster(&cluster.namespace, &cluster.name) {
+        for user in users.for_cluster(&cluster.namespace, &cluster.name) {
             // The user may have changed while the users before it were reconciled.
             let user = users.get(&user.identity.namespace, &user.identity.name);
             let Some(user) = user.filter(|user| user.cluster == cluster && !user.identity.deleting) else {
@@ -185,7 +185,7 @@ impl Round {
         let generation = creations::generation(&store, &user.name());
         let user_inputs = UserInputs {
             password: login
-                .map(|(admin, own)| own.unwrap_or_else(|| admin.of_user(&user.name(), generation))),
+                .map(|(admin, own)| own.unwrap_or_else(|| admin.derive_for_user(&user.name(), generation))),
             generation,
             may_create: store.may_issue_credentials(mode),
         };
@@ -364,7 +364,7 @@ mod tests {
     fn the_status_names_its_generation_and_each_new_reason_is_an_event() {
         let metadata = json!({ "name": "app", "namespace": "prod", "generation": 4 });
         let user = json!({ "metadata": metadata, "spec": { "cluster": "demo", "access": [] } });
-        let user = UserView::of(serde_json::from_value(user).unwrap());
+        let user = UserView::new(serde_json::from_value(user).unwrap());
         let missing = status(&user, Err(no_cluster(&user))).unwrap();
         let granted = status(&user, Ok((None, true))).unwrap();
         let renewed = status(&user, Ok((Some(Timestamp::MAX), true))).unwrap();

@@ -26,7 +26,7 @@ pub(crate) fn draining(facts: &Facts<'_>) -> Option<Draining> {
         Some(Readiness { since: None, .. }) | None => Some(since),
     };
 
-    Some(Draining { since, spread: propagated })
+    Some(Draining { since, propagated_at: propagated })
 }
 
 /// Returns when clients were last routed to the member, either for the first time or after a drain.
@@ -53,7 +53,7 @@ const READY_GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// gate.
 pub(crate) fn closed(facts: &Facts<'_>) -> Option<String> {
     let pod = facts.pod.filter(|pod| !pod.identity.deleting)?;
-    let Readiness { is: is_ready, since, why: reason } = &pod.ready;
+    let Readiness { is: is_ready, since, reason } = &pod.ready;
 
     let obstructed_since = facts.obstructed_since.map(|since| to_operator_clock(facts, since));
     let unready_with_open_gate = match pod.in_service {

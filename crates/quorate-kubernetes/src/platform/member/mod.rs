@@ -133,6 +133,6 @@ pub(crate) fn from_facts(facts: &Facts<'_>) -> Member {
 fn client_url(facts: &Facts<'_>, name: &MemberName) -> String {
     let listen = facts.member.object.spec.transport.client.listen;
     let urls = render::client_urls(&name.0, &facts.domain.0, listen);
-    let preferred = urls.iter().find(|url| Scheme::of(url) == facts.clients);
+    let preferred = urls.iter().find(|url| Scheme::from_url(url) == facts.clients);
     preferred.or(urls.first()).cloned().unwrap_or_default()
 }

@@ -52,9 +52,9 @@ fn is_in_normal_stage(facts: &Facts<'_>) -> bool {
     match (facts.pod, facts.guard) {
         // While a guard has to restore a backup, its message is either the progress or an error.
         (_, Some(guard)) => {
-            let is_restoring = facts.member.object.spec.restores.is_some() && guard.told.is_some();
-            let is_waiting = guard.phase == Phase::Waiting && !(is_restoring && guard.why.is_some());
-            guard.unfit.is_none() && (is_waiting || guard.phase == Phase::Resolving)
+            let is_restoring = facts.member.object.spec.restores.is_some() && guard.admission.is_some();
+            let is_waiting = guard.phase == Phase::Waiting && !(is_restoring && guard.reason.is_some());
+            guard.start_error.is_none() && (is_waiting || guard.phase == Phase::Resolving)
         }
         (Some(pod), None) => is_being_created(pod) && facts.pvc.is_none_or(|pvc| !pvc.identity.deleting),
         (None, None) if started(facts.member, facts.formed, None) => volume_problem(facts).is_none(),
@@ -64,7 +64,7 @@ fn is_in_normal_stage(facts: &Facts<'_>) -> bool {
 
 fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
     let blocked_by =
-        |reason: String, blocker| (Process::Blocked { why: reason, at: blocked_since(facts) }, blocker);
+        |reason: String, blocker| (Process::Blocked { reason, at: blocked_since(facts) }, blocker);
     let blocked = |reason: String| blocked_by(reason, None);
 
     if let Some(reason) = facts.volume_gone {
@@ -178,7 +178,10 @@ fn waiting(facts: &Facts<'_>, pod: &PodView) -> Option<(Process, Option<Blocker>
         _ => return None,
     };
 
-    Some((Process::Blocked { why, at: stage_began(facts, pod).unwrap_or(Timestamp::UNIX_EPOCH) }, blocker))
+    Some((
+        Process::Blocked { reason: why, at: stage_began(facts, pod).unwrap_or(Timestamp::UNIX_EPOCH) },
+        blocker,
+    ))
 }
 
 /// Returns whether the kubelet has had the new Pod of a member with data for some time, without starting it.
@@ -205,11 +208,16 @@ fn is_being_created(pod: &PodView) -> bool {
 /// Returns the process state that the guard reports.
 fn from_guard(facts: &Facts<'_>, guard: &GuardReport) -> (Process, Option<Blocker>) {
     let blocked_by =
-        |reason: String, blocker| (Process::Blocked { why: reason, at: blocked_since(facts) }, blocker);
+        |reason: String, blocker| (Process::Blocked { reason, at: blocked_since(facts) }, blocker);
     let blocked = |reason: String| blocked_by(reason, guard.blocker());
     let waits_for_peers =
         |reason: &str| blocked_by(reason.to_owned(), guard.blocker().or(Some(Blocker::Peers)));
-    let reason = || guard.why.clone().unwrap_or_else(|| "its guard is preparing the start".into());
+    let reason = || {
+        guard
+            .reason
+            .clone()
+            .unwrap_or_else(|| "its guard is preparing the start".into())
+    };
 
     match guard.phase {
         Phase::Running => {
@@ -217,10 +225,14 @@ fn from_guard(facts: &Facts<'_>, guard: &GuardReport) -> (Process, Option<Blocke
             (Process::Running { since }, None)
         }
         // The guard has already been told to start etcd, and reports what it is waiting for.
-        Phase::Waiting if guard.told.is_some() && guard.told == facts.member.object.spec.admission => {
+        Phase::Waiting
+            if guard.admission.is_some() && guard.admission == facts.member.object.spec.admission =>
+        {
             blocked(reason())
         }
-        Phase::Waiting if guard.unfit.is_some() => blocked(guard.unfit.clone().unwrap_or_default()),
+        Phase::Waiting if guard.start_error.is_some() => {
+            blocked(guard.start_error.clone().unwrap_or_default())
+        }
         Phase::Waiting if facts.peers_placed => (Process::NotStarted, None),
         Phase::Waiting => waits_for_peers("the Pods of its peers have no IP addresses yet"),
         Phase::Resolving => waits_for_peers("it is waiting for the DNS names of its peers to resolve"),
@@ -232,7 +244,7 @@ fn from_guard(facts: &Facts<'_>, guard: &GuardReport) -> (Process, Option<Blocke
 /// Returns the process state according to the Pod status, for a guard that does not respond.
 fn from_pod_status(facts: &Facts<'_>, pod: &PodView) -> Process {
     let at = stage_began(facts, pod).unwrap_or(Timestamp::UNIX_EPOCH);
-    let blocked = |reason: String| Process::Blocked { why: reason, at };
+    let blocked = |reason: String| Process::Blocked { reason, at };
     let ContainerView { running, waiting, ended: termination, restarts } = &pod.container;
 
     if let Some(since) = running {
@@ -244,7 +256,7 @@ fn from_pod_status(facts: &Facts<'_>, pod: &PodView) -> Process {
         && waiting.as_ref().is_none_or(|(reason, _)| reason == BACK_OFF)
     {
         let (_, log) = ExitReport::split(&termination.message);
-        let last_words = if termination.reason == "OOMKilled" {
+        let log_tail = if termination.reason == "OOMKilled" {
             format!("out of memory: killed\n{log}")
         } else if termination.code == KILLED {
             // With cgroup v2, containerd may report a kill for lack of memory as a plain error.
@@ -253,11 +265,7 @@ fn from_pod_status(facts: &Facts<'_>, pod: &PodView) -> Process {
             log.to_owned()
         };
 
-        return Process::Exited {
-            at: termination.at.unwrap_or(at),
-            failures: (*restarts).max(1),
-            last_words,
-        };
+        return Process::Exited { at: termination.at.unwrap_or(at), failures: (*restarts).max(1), log_tail };
     }
 
     if let Some(reason) = &pod.unschedulable {

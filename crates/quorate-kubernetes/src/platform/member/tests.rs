@@ -99,7 +99,7 @@ fn observed(change: impl FnOnce(&mut Fixture)) -> Member {
 
 fn blocked(member: &Member) -> &str {
     match &member.process {
-        Process::Blocked { why: reason, .. } => reason,
+        Process::Blocked { reason, .. } => reason,
         other => panic!("{other:?}"),
     }
 }
@@ -176,7 +176,7 @@ fn the_pod_status_is_used_when_the_guard_does_not_respond() {
             Termination { at: None, code: 137, reason: "OOMKilled".into(), message: "words".into() };
         (pod.container.ended, pod.container.restarts) = (Some(termination), 2);
     });
-    let Process::Exited { failures: 2, last_words: log_tail, .. } = &killed.process else {
+    let Process::Exited { failures: 2, log_tail, .. } = &killed.process else {
         panic!("{killed:?}")
     };
     assert!(log_tail.contains("out of memory") && log_tail.contains("words"));
@@ -202,7 +202,7 @@ fn an_earlier_exit_does_not_hide_what_a_container_is_waiting_for() {
         assert!(blocked(&after(reason, "PodInitializing")).contains("since its node restarted"));
     }
     assert_eq!(blocked(&after("Error", "ImagePullBackOff")), "ImagePullBackOff");
-    let Process::Exited { last_words: log, .. } = after("Error", "CrashLoopBackOff").process else {
+    let Process::Exited { log_tail: log, .. } = after("Error", "CrashLoopBackOff").process else {
         panic!()
     };
     assert!(log.ends_with("usually means a lack of memory"), "{log}");
@@ -226,14 +226,14 @@ fn a_member_whose_volume_is_gone_before_its_first_start_is_misplaced() {
 
 #[test]
 fn drain_and_return_times_follow_pod_readiness() {
-    let ready = |is, since: &str| Readiness { is, since: Some(at(since)), why: String::new() };
+    let ready = |is, since: &str| Readiness { is, since: Some(at(since)), reason: String::new() };
     let draining_seen = |ready: Readiness, witnessed: Option<Timestamp>| {
         let member = observed(|fixture| {
             fixture.seen = witnessed;
             fixture.member.object.spec.draining = Some("2026-01-01T00:00:55.400Z".into());
             fixture.pod.as_mut().unwrap().ready = ready;
         });
-        member.draining.unwrap().spread
+        member.draining.unwrap().propagated_at
     };
     let draining = |ready| draining_seen(ready, None);
     assert_eq!(draining(ready(true, "2026-01-01T00:00:10Z")), None, "the Pod is still ready");
@@ -251,7 +251,11 @@ fn drain_and_return_times_follow_pod_readiness() {
         fixture.member.object.spec.draining = Some("2026-01-01T00:00:40Z".into());
         fixture.pod.as_mut().unwrap().ready = ready(true, "2026-01-01T00:00:10Z");
     });
-    assert_eq!(silent.draining.unwrap().spread, Some(at("2026-01-01T00:00:50Z")), "the wait times out");
+    assert_eq!(
+        silent.draining.unwrap().propagated_at,
+        Some(at("2026-01-01T00:00:50Z")),
+        "the wait times out"
+    );
 
     let returned = |ready: Readiness| {
         let member = observed(|fixture| {
@@ -300,7 +304,7 @@ fn a_pod_that_a_sidecar_keeps_unready_is_reported() {
             let pod = fixture.pod.as_mut().unwrap();
             pod.in_service = in_service;
             let reason = "containers with unready status: [sidecar]".to_owned();
-            pod.ready = Readiness { is, since: Some(at(since)), why: reason };
+            pod.ready = Readiness { is, since: Some(at(since)), reason };
         })
         .closed
     };
@@ -312,7 +316,7 @@ fn a_pod_that_a_sidecar_keeps_unready_is_reported() {
     let fresh = observed(|fixture| {
         let pod = fixture.pod.as_mut().unwrap();
         (pod.in_service, pod.in_service_since) = (Some(true), Some(at("2026-01-01T00:00:58Z")));
-        pod.ready = Readiness { is: false, since: Some(at(long_ago)), why: String::new() };
+        pod.ready = Readiness { is: false, since: Some(at(long_ago)), reason: String::new() };
     });
     assert_eq!(fresh.closed, None, "its gate was opened a moment ago");
     assert_eq!(fresh.returned, Some(at(NOW)), "the next member to stop must wait for its clients");
@@ -354,7 +358,7 @@ fn a_member_is_blocked_if_its_guard_could_not_start_etcd() {
     let incompatible = observed(|fixture| {
         let guard = fixture.guard.as_mut().unwrap();
         (guard.phase, guard.started, guard.data) = (Phase::Waiting, false, DataReport::Absent);
-        guard.unfit = Some("its peer certificates cannot be used".into());
+        guard.start_error = Some("its peer certificates cannot be used".into());
         fixture.member.object.status = None;
     });
     assert!(blocked(&incompatible).contains("cannot be used"));

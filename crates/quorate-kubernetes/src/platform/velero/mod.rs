@@ -98,7 +98,7 @@ impl KubernetesPlatform {
         if has_formed && cluster.annotations().get(ORIGIN) != Some(&origin) {
             objects
                 .writer
-                .annotate_cluster(&Identity::of(&cluster.metadata), ORIGIN, &origin)
+                .annotate_cluster(&Identity::from_metadata(&cluster.metadata), ORIGIN, &origin)
                 .await?;
         }
 
@@ -236,7 +236,7 @@ impl KubernetesPlatform {
             info!(pvc = pvc.identity.name, "set a restored volume aside; restoring spec.bootstrap.from");
         }
 
-        let pods = writer.stores.pods.of_cluster(namespace, name);
+        let pods = writer.stores.pods.for_cluster(namespace, name);
         for pod in pods.iter().filter(|pod| is_ownerless(pod)) {
             // The restored Secret has no owner, so it would outlive the cluster.
             let secret = labels::member_secret(&pod.identity.name);

@@ -114,10 +114,10 @@ impl Storage {
 
             // The scheduler reports only that the PVC is not bound.
             if member.admission.is_none()
-                && let Process::Blocked { why, .. } = &mut member.process
+                && let Process::Blocked { reason, .. } = &mut member.process
                 && let Some(cause) = &self.missing_class
             {
-                why.clone_from(cause);
+                reason.clone_from(cause);
             }
         }
     }

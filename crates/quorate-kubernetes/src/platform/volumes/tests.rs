@@ -144,7 +144,7 @@ async fn settle(volumes: &Volumes, server: &Server, writer: &ApiWriter, size: &s
 
 async fn settle_as(volumes: &Volumes, server: &Server, writer: &ApiWriter, desired: &EtcdCluster) -> Storage {
     let view =
-        |name| MemberView::of(serde_json::from_value::<EtcdMember>(member(server, name)).unwrap()).into();
+        |name| MemberView::new(serde_json::from_value::<EtcdMember>(member(server, name)).unwrap()).into();
     let members = NAMES.map(view);
     // Like a reconcile pass, skip `ensure` while the cluster is paused.
     let refused = if desired.spec.paused {

@@ -226,7 +226,7 @@ impl Writer {
             .chain(self.runs.borrow_and_update().iter())
             .copied()
             .collect();
-        self.marker.own.sample(&self.marker.runs)
+        self.marker.identity.sample(&self.marker.runs)
     }
 
     pub(super) async fn check_marker(&mut self) -> Result<(), CallError> {

@@ -187,8 +187,8 @@ impl Writer {
 
         let address = settings.rules.forced_ip().or(host.address()).unwrap_or(NO_ADDRESS);
         writer.set_place(format!("{} {address} {kind}", host.name));
-        writer.marker.own.starts_at_address = holds_address(&host);
-        writer.marker.own.container = container;
+        writer.marker.identity.starts_at_address = holds_address(&host);
+        writer.marker.identity.container = container;
         writer.marker.is_optional = writer.is_sidecar;
         writer.store.discovers = settings.discover_endpoints;
 
@@ -197,7 +197,7 @@ impl Writer {
 
     /// Sets the host's name and address, and the kind of container engine, for the marker.
     pub fn set_place(&mut self, place: String) {
-        self.marker.own.place = place;
+        self.marker.identity.location = place;
     }
 
     /// Syncs keys until `leave` resolves, then removes them if `-deregister-on-exit` is set.
@@ -311,7 +311,7 @@ impl Writer {
         let base = (100_u64 << retries.min(10)).min(max_millis);
 
         // Add jitter, so that the hosts do not all reconnect at once after an etcd outage.
-        let jitter = digest(&format!("{}{retries}", self.marker.own.instance)) % (base / 2 + 1);
+        let jitter = digest(&format!("{}{retries}", self.marker.identity.instance)) % (base / 2 + 1);
         self.refresh.min(Duration::from_millis(base / 2 + jitter))
     }
 

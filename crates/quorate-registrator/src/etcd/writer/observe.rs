@@ -142,7 +142,7 @@ impl Writer {
                 return;
             }
 
-            let has_own_address = address.is_some() && address.as_deref() == self.marker.own.address();
+            let has_own_address = address.is_some() && address.as_deref() == self.marker.identity.address();
             if looks_own || has_own_address || targets.contains(&target_in(&state.value)) {
                 self.unclaimed.entry(key.into()).or_default();
             }

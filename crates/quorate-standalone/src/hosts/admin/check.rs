@@ -155,7 +155,7 @@ impl Admin {
     /// Checks that a host reaches the manually started members on the other hosts at their peer URLs.
     async fn dial_manual_members(&self, state: &StoredState, from: &HostEntry) -> Result<()> {
         let others = state.members.iter().filter(|member| member.agent != from.agent);
-        for url in others.filter_map(|member| member.by_hand.as_ref()) {
+        for url in others.filter_map(|member| member.manual_peer_url.as_ref()) {
             let socket = url.split('/').nth(2).map(str::to_owned);
             let request = Request::Dial(Vec::from_iter(socket));
             let closed: Vec<String> = self.agents.request(&from.spec, &request).await?;

@@ -51,13 +51,13 @@ impl Installation {
     /// Returns an error if no host has a cluster state.
     pub(crate) async fn cluster_state(&self) -> Result<(StoredState, bool)> {
         let survey_error = match self.admin.survey().await {
-            Ok(survey) => return Ok((survey.replica.register, survey.engine.is_ok())),
+            Ok(survey) => return Ok((survey.replica.state, survey.engine.is_ok())),
             Err(error) => error,
         };
 
         let replicas = join_all(self.named().filter(|host| self.has_reached(host)).map(read_replica)).await;
         let newest = replicas.into_iter().flatten().reduce(Replica::merged);
-        newest.map(|replica| (replica.register, false)).ok_or(survey_error)
+        newest.map(|replica| (replica.state, false)).ok_or(survey_error)
     }
 
     /// Restricts the hosts of a new cluster to their address and loopback, unless the manifest says where they listen.

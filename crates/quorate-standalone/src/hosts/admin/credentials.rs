@@ -17,7 +17,7 @@ impl Admin {
         mut replica: Replica,
         status: &ClusterStatus,
     ) -> Vec<String> {
-        if replica.register.cluster.users.is_empty() {
+        if replica.state.cluster.users.is_empty() {
             return Vec::new();
         }
 
@@ -37,7 +37,7 @@ impl Admin {
             let error = self.agents.call_for_report(&host.spec, &order).await.err()?;
             Some(format!("{} may not have the users' credentials yet: {error}", host.spec.name))
         };
-        let warnings = join_all(replica.register.hosts.iter().map(write)).await;
+        let warnings = join_all(replica.state.hosts.iter().map(write)).await;
         warnings.into_iter().flatten().collect()
     }
 }

@@ -65,7 +65,7 @@ impl Admin {
         let limit = LIMIT.to_string();
         let arguments = [&["-ec", script, "sh", &limit], arguments].concat();
 
-        let identity = files::read_yaml::<Identity>(&self.folder.agent()).ok().flatten();
+        let identity = files::read_yaml::<Identity>(&self.dir.agent()).ok().flatten();
         let is_this_machine = identity.is_some_and(|identity| identity.id == host.agent);
         if !is_this_machine {
             return ssh::run(&host.spec, &[&["sh"], &arguments[..]].concat(), tokio::io::empty()).await;

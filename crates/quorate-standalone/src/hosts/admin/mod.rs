@@ -63,7 +63,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub struct Admin {
     /// The directory that the client was opened from.
-    pub folder: HostDir,
+    pub dir: HostDir,
     pem: SecretKey,
     agents: Agents,
     /// The hosts to query first.
@@ -93,12 +93,12 @@ impl Admin {
         let known = dir
             .read_replica()?
             .into_iter()
-            .flat_map(|replica| replica.register.hosts)
+            .flat_map(|replica| replica.state.hosts)
             .map(|host| host.spec);
         let others = known.filter(|host| !named.iter().any(|other| is_same_agent(other, host)));
         let hosts = others.chain(named.iter().cloned()).collect();
 
-        Ok(Self { agents: Agents::new(&pem)?, folder: dir, pem, hosts })
+        Ok(Self { agents: Agents::new(&pem)?, dir, pem, hosts })
     }
 
     /// Queries all agents concurrently until the leading agent responds.
@@ -107,7 +107,7 @@ impl Admin {
     /// Returns an error if no agent responds or no agent has a cluster.
     pub async fn survey(&self) -> Result<Survey> {
         let ask = |host: HostSpec| async move {
-            (self.agents.request::<AgentView>(&host, &Request::Known).await, host)
+            (self.agents.request::<AgentView>(&host, &Request::View).await, host)
         };
         let mut hosts = self.hosts.clone();
         let mut requests: FuturesUnordered<_> = hosts.iter().cloned().map(ask).collect();
@@ -131,7 +131,7 @@ impl Admin {
             };
 
             // The local list of hosts may be out of date.
-            for HostEntry { spec, .. } in &replica.register.hosts {
+            for HostEntry { spec, .. } in &replica.state.hosts {
                 if !hosts.iter().any(|other| is_same_agent(other, spec)) {
                     hosts.push(spec.clone());
                     requests.push(ask(spec.clone()));
@@ -143,7 +143,7 @@ impl Admin {
                 None => Some(replica),
             };
             leader = view.status.map(|status| (host, status));
-            election_error = election_error.or(view.unelected);
+            election_error = election_error.or(view.election_error);
         }
 
         let Some(replica) = newest else {
@@ -177,7 +177,7 @@ impl Admin {
     /// Returns the hosts of the cluster. Falls back to the last known hosts if no agent reports them.
     pub async fn hosts(&self) -> Vec<HostSpec> {
         match self.survey().await {
-            Ok(survey) => survey.replica.register.hosts.into_iter().map(|host| host.spec).collect(),
+            Ok(survey) => survey.replica.state.hosts.into_iter().map(|host| host.spec).collect(),
             Err(_) => self.hosts.clone(),
         }
     }
@@ -187,34 +187,34 @@ impl Admin {
     /// # Errors
     /// Returns an error if the directory cannot be read.
     pub fn remembered(&self) -> Result<Option<StoredState>> {
-        Ok(self.folder.read_replica()?.map(|replica| replica.register))
+        Ok(self.dir.read_replica()?.map(|replica| replica.state))
     }
 
     /// Saves the host addresses, the agent CA, the admin credentials and a client certificate in an
     /// administrator's directory. The keys of etcd's CAs stay on the hosts.
     fn remember(&self, replica: &Replica) -> Result<()> {
-        if self.folder.is_of_agent() {
+        if self.dir.is_of_agent() {
             return Ok(());
         }
 
         // Several commands may run at once.
-        let root = self.folder.root();
+        let root = self.dir.root();
         let _lock = create_and_lock(root).map_err(|error| FileError::io("opening", root, error))?;
 
-        let known = self.folder.read_replica()?;
-        if known.is_none_or(|known| known.register.hosts != replica.register.hosts) {
-            self.folder.write_replica(&replica.register.clone().into())?;
+        let known = self.dir.read_replica()?;
+        if known.is_none_or(|known| known.state.hosts != replica.state.hosts) {
+            self.dir.write_replica(&replica.state.clone().into())?;
         }
-        if !files::exists(&self.folder.authority())? {
-            files::write_private(&self.folder.authority(), self.pem.reveal())?;
+        if !files::exists(&self.dir.authority())? {
+            files::write_private(&self.dir.authority(), self.pem.reveal())?;
         }
         if let Some(password) = &replica.password {
-            import_password(&self.folder, password)?;
+            import_password(&self.dir, password)?;
         }
 
         let authorities = replica.authorities(Side::Client);
-        let name = replica.register.admin_name();
-        Ok(renew_client_leaf(&self.folder, &authorities, name, Policy::default().leaf_life)?)
+        let name = replica.state.admin_name();
+        Ok(renew_client_leaf(&self.dir, &authorities, name, Policy::default().certificate_lifetime)?)
     }
 
     /// Writes the credentials of all users to an administrator's directory. Does nothing in an agent's
@@ -223,11 +223,11 @@ impl Admin {
     /// # Errors
     /// Returns an error if the files cannot be written.
     pub fn distribute_credentials(&self, replica: &Replica, status: &ClusterStatus) -> Result<()> {
-        if self.folder.is_of_agent() {
+        if self.dir.is_of_agent() {
             return Ok(());
         }
 
-        let state = &replica.register;
+        let state = &replica.state;
         let users = state
             .cluster
             .users
@@ -242,7 +242,11 @@ impl Admin {
             passwords: !observe::desired(state, &[])?.knows_clients(),
             endpoints: status.members.iter().map(|member| member.client_url.clone()).collect(),
         };
-        Ok(files.sync(&self.folder, &replica.authorities(Side::Client), Policy::default().leaf_life)?)
+        Ok(files.sync(
+            &self.dir,
+            &replica.authorities(Side::Client),
+            Policy::default().certificate_lifetime,
+        )?)
     }
 
     /// Returns the status reported by the leading agent. If no agent leads, as during an outage, computes the
@@ -260,7 +264,7 @@ impl Admin {
             on: WaitingOn::Evidence,
             operation: None,
             reason: reason.clone(),
-            again: POLL_INTERVAL,
+            requeue_after: POLL_INTERVAL,
         };
         let world = self.observe(&survey.replica).await?;
         let status = plan::status::describe(&world, &decision, None, None, Timestamp::now());
@@ -290,7 +294,7 @@ impl Admin {
     /// Returns an error if that host does not store the state.
     pub async fn found(&self, replica: &Replica, first: &HostEntry) -> Result<()> {
         self.remember(replica)?;
-        let replica = &Replica { password: Some(ensure_password(&self.folder)?), ..replica.clone() };
+        let replica = &Replica { password: Some(ensure_password(&self.dir)?), ..replica.clone() };
         self.agents.order(first, replica, Order::Keep).await?;
 
         // Members from before a restore must not accept any more writes.
@@ -330,9 +334,9 @@ impl Admin {
     /// # Errors
     /// Returns an error if a file cannot be deleted.
     pub(crate) fn forget_cluster(&self) -> Result<()> {
-        remove_certificates(&self.folder)?;
-        files::remove(&self.folder.authority())?;
-        files::remove(&self.folder.state_file())?;
+        remove_certificates(&self.dir)?;
+        files::remove(&self.dir.authority())?;
+        files::remove(&self.dir.state_file())?;
         Ok(())
     }
 

@@ -17,7 +17,7 @@ impl Admin {
     pub async fn rotate_password(&self) -> Result<StoredState> {
         let replica = self.survey_with_retries().await?.replica;
 
-        self.check_agents(&replica.register.hosts).await?;
+        self.check_agents(&replica.state.hosts).await?;
 
         // The copy of an agent that does not lead may be outdated.
         let current = self.await_leader(super::LEADER_TIMEOUT).await?.replica.password;

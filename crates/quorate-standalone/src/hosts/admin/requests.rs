@@ -34,7 +34,7 @@ impl Admin {
     pub async fn request_change(&self, change: ChangeRequest) -> Result<StoredState> {
         // Until the cluster has formed, only the first host leads, and that may be the one that is lost.
         if matches!(change, ChangeRequest::ForgetHost(_))
-            && self.survey().await?.replica.register.cluster.record.cluster_id.is_none()
+            && self.survey().await?.replica.state.cluster.record.cluster_id.is_none()
         {
             return self.request_change_in_outage(change).await;
         }
@@ -48,7 +48,7 @@ impl Admin {
         mut replica: Replica,
         spec: EtcdClusterSpec,
     ) -> Result<()> {
-        let state = &mut replica.register;
+        let state = &mut replica.state;
         if spec == state.cluster.spec {
             return Ok(());
         }
@@ -210,14 +210,14 @@ impl Admin {
     /// Sends a changed cluster state to all agents under the term of the last leader, so that any later leader
     /// supersedes it. An agent that misses the change fetches it from the others.
     async fn distribute(&self, mut replica: Replica, edit: Edit<'_>) -> Result<StoredState> {
-        let state = &mut replica.register;
+        let state = &mut replica.state;
         state.extras.uncommitted.edited_from.get_or_insert(state.cluster.generation);
         edit(state)?;
         state.stamp.number += 1;
 
         self.store_on_any_host(&replica).await?;
         self.remember(&replica)?;
-        Ok(replica.register)
+        Ok(replica.state)
     }
 
     /// Sends a cluster state to all agents. Fails unless one of them stores it.

@@ -50,7 +50,7 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(crate) struct History {
     /// Revisions continue above this one.
-    pub seen: Option<i64>,
+    pub highest_revision: Option<i64>,
     /// The description of the source.
     pub notes: Vec<(String, String)>,
     /// The position of the data in a backup store.
@@ -92,7 +92,7 @@ fn has_moved(member: &Member) -> bool {
 impl Admin {
     /// Updates the agent IDs of hosts that were wiped and reinstalled.
     pub(crate) async fn renew_agents(&self, replica: &mut Replica) {
-        let hosts = &mut replica.register.hosts;
+        let hosts = &mut replica.state.hosts;
         let entries = join_all(hosts.iter().map(|host| self.entry(&host.spec))).await;
 
         for entry in entries.into_iter().flatten() {
@@ -116,7 +116,7 @@ impl Admin {
         replica: &mut Replica,
         mut credentials: ClusterCredentials,
     ) -> Result<ClusterCredentials> {
-        for side in Side::ALL.into_iter().filter(|side| replica.register.trusts_own_ca(*side)) {
+        for side in Side::ALL.into_iter().filter(|side| replica.state.trusts_own_ca(*side)) {
             credentials.authorities.get_mut(side).clear();
         }
 
@@ -125,7 +125,7 @@ impl Admin {
             replica.change_authorities(side, changes);
         }
         if let Some(password) = &credentials.password {
-            import_password(&self.folder, password)?;
+            import_password(&self.dir, password)?;
         }
 
         Ok(credentials)
@@ -135,7 +135,7 @@ impl Admin {
     pub async fn discard_upload(&self, replica: &Replica) {
         // The first part of an upload replaces everything before it.
         let requests = replica
-            .register
+            .state
             .hosts
             .iter()
             .map(|host| self.agents.send(&host.spec, 0, Vec::new()));
@@ -168,10 +168,10 @@ impl Admin {
     /// Picks a healthy host if possible, and otherwise any host that responds, because all disks may be new.
     pub(crate) async fn receiver<'r>(&self, replica: &'r Replica) -> Result<&'r HostEntry> {
         let mut hosts = self.probe(replica).await?.hosts;
-        hosts.sort_by_key(|host| host.trouble.is_some());
+        hosts.sort_by_key(|host| host.problem.is_some());
 
         for candidate in hosts.iter().filter(|host| !host.leaving) {
-            let host = replica.register.host(&candidate.name)?;
+            let host = replica.state.host(&candidate.name)?;
             if self.responds(host).await {
                 return Ok(host);
             }
@@ -211,7 +211,7 @@ impl Admin {
         let reports = world.members.iter().filter_map(|member| member.report.as_ref());
         let admin_password = match &replica.password {
             Some(password) => password.clone(),
-            None => ensure_password(&self.folder)?,
+            None => ensure_password(&self.dir)?,
         };
 
         let access = ClientAccess::new(&world.desired, Some(admin_password)).with_reports(reports);
@@ -219,9 +219,9 @@ impl Admin {
             return Ok(access);
         }
 
-        let trusts_foreign_ca = world.record.join.is_some() || replica.register.trusts_own_ca(Side::Client);
+        let trusts_foreign_ca = world.record.join.is_some() || replica.state.trusts_own_ca(Side::Client);
         // Members that ask for no certificate identify the agents only by the password.
-        let needs_admin = access.needs_admin || replica.register.has_optional_client_certificates();
+        let needs_admin = access.needs_admin || replica.state.has_optional_client_certificates();
         Ok(ClientAccess { needs_admin, ..access }.requiring_auth(trusts_foreign_ca))
     }
 
@@ -234,9 +234,9 @@ impl Admin {
         world: &World,
         host: &HostEntry,
         seed: &Seed,
-        History { seen, notes, parent, raft_index }: History,
+        History { highest_revision, notes, parent, raft_index }: History,
     ) -> Result<(Replica, Restored)> {
-        if replica.register.has_manual_members() {
+        if replica.state.has_manual_members() {
             let reason = "cannot restore because manually started members would keep running next to the new \
                        members: check the backup with `quorate backup verify`, and only then stop them, \
                        run `quorate down --wipe`, and restore with -f";
@@ -246,7 +246,7 @@ impl Admin {
         let clients = self.client_access(&replica, world)?.with_index(raft_index);
         let config = seed.config_with(first_transport(&mut replica)?);
 
-        let state = &mut replica.register;
+        let state = &mut replica.state;
         state.cluster.configurations.clone_from(&seed.configurations);
         state.extras.uncommitted = Uncommitted::default();
         let name = replace_members_with_seed(state, host, &config);
@@ -257,7 +257,7 @@ impl Admin {
             peer_url: state.site(&host.spec).endpoint(&config.transport).peer_url,
             token: format!("{}-{name}", state.cluster.uid),
             // The term is an etcd revision too.
-            seen: seen.max(last_restored).max(Some(state.stamp.term)),
+            highest_revision: highest_revision.max(last_restored).max(Some(state.stamp.term)),
             name,
             clients,
         };
@@ -295,7 +295,7 @@ fn replace_members_with_seed(state: &mut StoredState, host: &HostEntry, config: 
 }
 
 fn is_exposed(member: &MemberEntry) -> bool {
-    let template = &member.recipe;
+    let template = &member.template;
     server_only::is_exposed(template.version, template.options.is_server_only())
 }
 
@@ -310,7 +310,7 @@ fn record_seed(state: &mut StoredState, order: SeedOrder, restored: &Restored) -
         id: Some(restored.member_id),
     });
 
-    state.stamp = Stamp { life: state.stamp.life + 1, ..Stamp::default() };
+    state.stamp = Stamp { epoch: state.stamp.epoch + 1, ..Stamp::default() };
     state.cluster.record.cluster_id = Some(restored.cluster_id);
     state.cluster.restored = Some(Restore { revision: restored.revision, message: restored.message() });
 
@@ -319,11 +319,11 @@ fn record_seed(state: &mut StoredState, order: SeedOrder, restored: &Restored) -
 
 /// Returns the transport of the seed member. The cluster keeps its CAs, so client certificates stay valid.
 fn first_transport(replica: &mut Replica) -> Result<Transport> {
-    let desired = desired(&replica.register, &[])?;
+    let desired = desired(&replica.state, &[])?;
     let mut transport = security::desired_listeners(&desired);
 
     for side in Side::ALL.into_iter().filter(|side| desired.tls.get(*side).under_tls()) {
-        if replica.register.authorities.get(side).is_empty() {
+        if replica.state.authorities.get(side).is_empty() {
             replica.add_authority(side, Timestamp::now())?;
         }
         transport.get_mut(side).trust = replica.authorities(side).observed().trusted();

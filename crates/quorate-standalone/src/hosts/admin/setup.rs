@@ -81,7 +81,7 @@ impl Install<'_> {
 
         let mut versions = BTreeSet::from([desired.version]);
         if let Some(state) = self.state {
-            versions.extend(state.members.iter().map(|member| member.recipe.version));
+            versions.extend(state.members.iter().map(|member| member.template.version));
         }
         Ok(versions)
     }

@@ -28,7 +28,7 @@ impl Admin {
 
     /// Refuses a store that only the hosts have.
     pub(crate) async fn check_share(&self, state: &StoredState, store: &BackupStore) -> Result<()> {
-        if !self.folder.is_of_agent()
+        if !self.dir.is_of_agent()
             && let Some(share) = self.share(state, store).await
             && let Err(error) = share.check_this_machine().await
         {
@@ -69,7 +69,7 @@ impl Admin {
     }
 
     async fn query_here(&self, share: Option<&Share>, query: &StoreQuery) -> StoreCheck {
-        if !self.folder.is_of_agent()
+        if !self.dir.is_of_agent()
             && let Some(share) = share
             && let Err(error) = share.check_this_machine().await
         {

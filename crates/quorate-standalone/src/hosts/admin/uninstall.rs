@@ -156,7 +156,7 @@ impl<'a> Uninstall<'a> {
             self.warnings.push(format!(
                 "{} is kept, because a machine may be the clone of a host that is still running; delete that directory \
                  once no host is left",
-                self.installation.admin.folder.root().display()
+                self.installation.admin.dir.root().display()
             ));
         }
     }
@@ -198,7 +198,7 @@ impl<'a> Uninstall<'a> {
             report(&format!(
                 "no agent responds; if the cluster still exists, run `quorate host forget` for {}, and otherwise delete {}",
                 leaving.join(", "),
-                admin.folder.root().display()
+                admin.dir.root().display()
             ));
             return Ok(Vec::new());
         }

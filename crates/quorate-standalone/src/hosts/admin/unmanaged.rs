@@ -44,7 +44,7 @@ pub struct UnmanagedCluster {
     template: MemberTemplate,
     /// The members, each with the name of its host.
     members: Vec<(Listed, String)>,
-    old: Inspection,
+    source: Inspection,
     server_names: BTreeSet<String>,
 }
 
@@ -57,7 +57,7 @@ struct RunningMember<'h> {
 
 impl RunningMember<'_> {
     fn uses_tls(&self) -> bool {
-        Scheme::of(&self.client.endpoint().client_url) == Scheme::Https
+        Scheme::from_url(&self.client.endpoint().client_url) == Scheme::Https
     }
 }
 
@@ -72,11 +72,11 @@ pub async fn adopt(manifest: &Manifest, hosts: &[HostSpec], access: &Access) -> 
         .iter()
         .map(|member| member.client.endpoint().client_url.clone())
         .collect();
-    let old = Inspection::of(&endpoints, access).await.map_err(|error| refused(error.0))?;
+    let source = Inspection::run(&endpoints, access).await.map_err(|error| refused(error.0))?;
 
     let version = running.first().map(|first| first.report.version.clone()).unwrap_or_default();
     let mut cluster = RecordFile::new(manifest, PinnedDefaults { version, compaction: None });
-    cluster.record.cluster_id = Some(old.cluster_id);
+    cluster.record.cluster_id = Some(source.cluster_id);
     let desired = validate::check(&cluster.name, &cluster.spec).map_err(|problems| {
         refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     })?;
@@ -84,7 +84,7 @@ pub async fn adopt(manifest: &Manifest, hosts: &[HostSpec], access: &Access) -> 
 
     let mut server_names = BTreeSet::new();
     for member in &running {
-        check_member(member, &old, &template).await?;
+        check_member(member, &source, &template).await?;
         if member.uses_tls()
             && let Some(config) = credentials.client.clone()
         {
@@ -92,21 +92,21 @@ pub async fn adopt(manifest: &Manifest, hosts: &[HostSpec], access: &Access) -> 
         }
     }
 
-    let members = place_members(&old, &running)?;
+    let members = place_members(&source, &running)?;
     let has_spares = usize::try_from(cluster.spec.size).is_ok_and(|size| hosts.len() > size);
     if has_spares {
         check_spares(hosts, &members)?;
     }
 
     // Without TLS, the checks above cover everything, and this machine need not resolve the peer URLs.
-    if (old.tls.peer || old.tls.client) && !old.obstacles.is_empty() {
+    if (source.tls.peer || source.tls.client) && !source.obstacles.is_empty() {
         return Err(refused(format!(
             "{} (the files go into tls.folder of EtcdHosts)",
-            old.obstacles.join("; ")
+            source.obstacles.join("; ")
         )));
     }
 
-    Ok(UnmanagedCluster { cluster, template, members, old, server_names })
+    Ok(UnmanagedCluster { cluster, template, members, source, server_names })
 }
 
 /// Checks that a member with this template can replace a running member.
@@ -160,7 +160,7 @@ async fn find_member<'h>(host: &'h HostSpec, http: &Http) -> std::result::Result
     let mut failures = Vec::new();
     for scheme in schemes {
         let url = format!("{}://{}", scheme.name(), host.socket(host.client_port()));
-        let client = MemberClient::new(Endpoint::at(&url), http.clone(), None).patient();
+        let client = MemberClient::new(Endpoint::at(&url), http.clone(), None).with_long_deadlines();
         match client.report().await {
             Ok(report) => return Ok(RunningMember { host, client, report }),
             Err(failure) => failures.push(format!("{url}: {}", failure.message)),
@@ -253,11 +253,11 @@ fn is_local(url: &str) -> bool {
 /// Returns the reason why a successor would fail.
 pub async fn check_successors(running: &UnmanagedCluster, hosts: &[HostSpec], access: &Access) -> Result<()> {
     let mut replica = Replica::from(StoredState::new(running.cluster.clone(), Vec::new()));
-    replica.register.extras.optional_client_certificates = running.has_optional_client_certificates();
+    replica.state.extras.optional_client_certificates = running.has_optional_client_certificates();
     replica.import_cas(access, Timestamp::now())?;
     check_issuers(&replica, &NewCas::default(), hosts, &running.cluster.spec)?;
 
-    let db_size = running.old.reports().map(|report| report.db_size).max().unwrap_or_default();
+    let db_size = running.source.reports().map(|report| report.db_size).max().unwrap_or_default();
     let occupied = hosts
         .iter()
         .filter(|host| running.members.iter().any(|(_, name)| *name == host.name));
@@ -339,8 +339,8 @@ impl UnmanagedCluster {
     /// # Errors
     /// Returns an error if clients would lose a URL on a host whose `listen` field is not set.
     pub async fn compare_urls(&self, specified: &[HostSpec], hosts: &[HostSpec]) -> Result<Vec<String>> {
-        let advertised = self.old.client.client_urls().await?;
-        let scheme = if self.old.tls.client {
+        let advertised = self.source.client.client_urls().await?;
+        let scheme = if self.source.tls.client {
             Scheme::Https
         } else {
             Scheme::Http
@@ -360,7 +360,7 @@ impl UnmanagedCluster {
                 ));
             }
 
-            for urls::UnservedUrl { url, serves_clients } in urls::lost(&settings, host, self.old.tls) {
+            for urls::UnservedUrl { url, serves_clients } in urls::lost(&settings, host, self.source.tls) {
                 if serves_clients && specified.listen.is_empty() {
                     return Err(refused(format!(
                         "etcd on {name} serves clients at {url}, which a new member cannot do: move these clients to \
@@ -389,16 +389,16 @@ impl UnmanagedCluster {
         replica.import_cas(access, Timestamp::now())?;
 
         let mut template = self.template.clone();
-        for side in Side::ALL.into_iter().filter(|side| *self.old.tls.get(*side)) {
+        for side in Side::ALL.into_iter().filter(|side| *self.source.tls.get(*side)) {
             let trust = replica.authorities(side).observed().trusted();
             *template.transport.get_mut(side) = Channel { listen: Listen::Tls, trust };
         }
 
-        let state = &mut replica.register;
-        state.secured = self.old.tls;
+        let state = &mut replica.state;
+        state.uses_tls = self.source.tls;
         state.extras.server_names.clone_from(&self.server_names);
         state.extras.optional_client_certificates = self.has_optional_client_certificates();
-        state.extras.made_admin = self.old.auth.enabled;
+        state.extras.made_admin = self.source.auth.enabled;
 
         for (listed, host) in &self.members {
             let admission = Admission { id: Some(listed.id), ..Admission::over_data() };
@@ -407,7 +407,7 @@ impl UnmanagedCluster {
             state.members.push(MemberEntry {
                 admission: Some(admission),
                 started: true,
-                by_hand: listed.peer_urls.first().cloned(),
+                manual_peer_url: listed.peer_urls.first().cloned(),
                 ..MemberEntry::new(name, agent, template.clone(), Timestamp::now())
             });
         }
@@ -417,7 +417,7 @@ impl UnmanagedCluster {
 
     /// Returns whether the members accept TLS clients that have no certificate.
     pub fn has_optional_client_certificates(&self) -> bool {
-        self.old.tls.client && self.old.takes_strangers
+        self.source.tls.client && self.source.takes_strangers
     }
 
     /// Creates the etcd user that the agents log in as, unless a certificate or nothing at all identifies them.
@@ -426,12 +426,12 @@ impl UnmanagedCluster {
     /// # Errors
     /// Returns an error if the user cannot be created.
     pub async fn admit_agents(&self, admin: &Admin, access: &Access) -> Result<()> {
-        if !self.old.auth.enabled && !self.has_optional_client_certificates() {
+        if !self.source.auth.enabled && !self.has_optional_client_certificates() {
             return Ok(());
         }
 
         let RecordFile { name, spec, .. } = &self.cluster;
-        let joiner = Joiner { name, spec, password: ensure_password(&admin.folder)?, local: false };
-        joiner.add_admin(&self.old, access).await.map_err(|error| refused(error.0))
+        let joiner = Joiner { name, spec, password: ensure_password(&admin.dir)?, local: false };
+        joiner.add_admin(&self.source, access).await.map_err(|error| refused(error.0))
     }
 }

@@ -110,11 +110,11 @@ impl<'a> Update<'a> {
             return Vec::new();
         };
 
-        let mut changes = changes::of_spec(&state.cluster, &cluster.spec, &cluster.users);
+        let mut changes = changes::to_spec(&state.cluster, &cluster.spec, &cluster.users);
         if let Some(settings) = &self.inspected.settings {
-            changes.extend(changes::of_hosts(state, hosts, settings));
+            changes.extend(changes::to_hosts(state, hosts, settings));
         }
-        changes.extend(changes::of_logins(state.logins(), logins));
+        changes.extend(changes::to_logins(state.logins(), logins));
         changes.extend(cas.changes());
         changes
     }
@@ -141,16 +141,16 @@ impl<'a> Update<'a> {
         };
 
         let settings = self.inspected.settings.clone().unwrap_or_default();
-        if !cas.is_empty() || !changes::of_hosts(&self.state, &self.hosts, &settings).is_empty() {
+        if !cas.is_empty() || !changes::to_hosts(&self.state, &self.hosts, &settings).is_empty() {
             (self.report)(
                 "a restore keeps the hosts and the CAs; apply the EtcdHosts document with `quorate up -f FILE`",
             );
         }
 
         ChangeRequest::Apply(Some(Box::new(cluster.spec)), Vec::new())
-            .apply(&mut replica.register, Timestamp::now())?;
-        replica.register.cluster.users = cluster.users;
-        replica.register.set_logins(logins);
+            .apply(&mut replica.state, Timestamp::now())?;
+        replica.state.cluster.users = cluster.users;
+        replica.state.set_logins(logins);
         Ok(replica)
     }
 
@@ -178,7 +178,7 @@ impl<'a> Update<'a> {
             "the agents have stored the spec, and apply it to failing members until one of them is elected";
         if self.needs_leader(accepted)? {
             // The other fields may depend on the new hosts, users or CAs.
-            let stored = &survey.replica.register;
+            let stored = &survey.replica.state;
             spec = EtcdClusterSpec { version: spec.version, etcd: spec.etcd, ..stored.cluster.spec.clone() };
             message = "the agents have stored only spec.version and spec.etcd; if this command ends before an agent is \
                        elected, run it again for the other changes";
@@ -294,10 +294,10 @@ fn accept(
         .members
         .iter()
         .filter(|member| member.started)
-        .map(|member| &member.recipe);
+        .map(|member| &member.template);
     let kept = known_good_defaults(
         &state.cluster.configurations,
-        started.map(|template| PinnedDefaults::of_members(template.version, &template.options)),
+        started.map(|template| PinnedDefaults::from_members(template.version, &template.options)),
     );
 
     let spec = follow(before, manifest, kept).map_err(UpdateError::Spec)?;
@@ -312,7 +312,7 @@ fn accept(
 /// Returns the new CAs in `tls.folder`. The agents have a copy of the CA in use, so its files may have been locked away.
 fn new_cas(state: &StoredState, mut settings: HostSettings, report: &dyn Fn(&str)) -> Result<NewCas> {
     settings.login = None;
-    match Access::of_hosts(&settings) {
+    match Access::from_host_settings(&settings) {
         Ok(access) => NewCas::from_access(&access, state, Timestamp::now(), report),
         Err(error) => {
             report(&format!("the cluster keeps its CAs, because tls.folder cannot be used: {error}"));

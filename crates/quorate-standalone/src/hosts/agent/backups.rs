@@ -44,7 +44,7 @@ impl Agent {
         reason = "the ID is then unknown, and the backups report an unusable store"
     )]
     async fn current_store_id(&self) -> Option<(String, String)> {
-        let path = share::directory(&self.replica()?.register)?;
+        let path = share::directory(&self.replica()?.state)?;
         let id = directory_id(&path, Some(uuid::Uuid::new_v4().to_string())).await.ok()??;
         Some((path, id))
     }
@@ -94,7 +94,7 @@ impl BackupAccess for LeaderAccess {
 
 impl ClusterAccess for LeaderAccess {
     async fn read_record(&self) -> Result<RecordFile> {
-        Ok(self.platform.replica().register.cluster.clone())
+        Ok(self.platform.replica().state.cluster.clone())
     }
 
     async fn observed(&self) -> Result<Observed> {
@@ -110,7 +110,7 @@ impl ClusterAccess for LeaderAccess {
     }
 
     async fn edit_backups(&self, edit: impl FnOnce(&mut BackupsFile)) -> Result<()> {
-        let mut backups = self.platform.replica().register.backups.clone();
+        let mut backups = self.platform.replica().state.backups.clone();
         edit(&mut backups);
 
         let deadline = Instant::now() + SAVE_TIMEOUT;

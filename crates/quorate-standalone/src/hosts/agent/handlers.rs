@@ -26,10 +26,10 @@ impl Agent {
 
         let response = match request {
             Request::Report => self.report().to_json(),
-            Request::Known => to_value(AgentView {
+            Request::View => to_value(AgentView {
                 replica: self.known_state(leading.as_deref()),
                 status: leading.and_then(|platform| platform.status()),
-                unelected: self.election_error.borrow().clone(),
+                election_error: self.election_error.borrow().clone(),
             }),
             Request::Order(agent, replica, order) => {
                 // If the order is for another agent, the report tells the caller which agent it reached.
@@ -39,12 +39,12 @@ impl Agent {
                     self.report().to_json()
                 }
             }
-            Request::Wish(change) => {
+            Request::Change(change) => {
                 let leading = leading.ok_or(HostsError::NotLeading)?;
-                let change = complete_wish(change, &leading.replica().register.cluster.spec);
+                let change = complete_wish(change, &leading.replica().state.cluster.spec);
                 to_value(leading.request_change(change).await?)
             }
-            Request::Amend(amendment) => {
+            Request::ChangeSettings(amendment) => {
                 to_value(leading.ok_or(HostsError::NotLeading)?.request_change(amendment.into()).await?)
             }
             Request::RotatePassword(replaced) => {
@@ -98,27 +98,27 @@ impl Agent {
 
         let mut known = Replica::clone(&newest);
         if let Some(own) = own {
-            known.register.merge_uncommitted(&own.register);
+            known.state.merge_uncommitted(&own.state);
         }
         Some(known)
     }
 
     async fn execute_order(&self, replica: Replica, order: Order) -> Result<Report> {
         if let Some(known) = self.replica() {
-            let cluster = &known.register.cluster;
-            if cluster.uid != replica.register.cluster.uid {
+            let cluster = &known.state.cluster;
+            if cluster.uid != replica.state.cluster.uid {
                 return Err(HostsError::Refused(format!(
                     "the host belongs to another cluster ({})",
                     cluster.name
                 )));
             }
-            if replica.register.stamp.is_fenced_by(known.register.stamp) {
+            if replica.state.stamp.is_fenced_by(known.state.stamp) {
                 return Err(HostsError::NotLeading);
             }
         }
 
         // An order that does not come from an elected leader must not delay a campaign.
-        let state = &replica.register;
+        let state = &replica.state;
         let is_committed = state.extras.uncommitted == Uncommitted::default();
         let has_elected_leader = state.stamp.term > 0;
         if is_committed && has_elected_leader {

@@ -124,7 +124,7 @@ impl Agent {
         let Some(replica) = self.replica() else {
             return Ok(None);
         };
-        let state = &replica.register;
+        let state = &replica.state;
         let own_id = self.id();
         let cluster = state.cluster.record.cluster_id;
 
@@ -176,7 +176,7 @@ impl Agent {
             return Err(error);
         }
 
-        let endpoint = state.site(&host.spec).endpoint(&member.recipe.transport);
+        let endpoint = state.site(&host.spec).endpoint(&member.template.transport);
         let lease = election.become_fallback_leader(&endpoint).await.ok_or(error)?;
         Ok(Some(lease))
     }
@@ -261,7 +261,7 @@ impl Agent {
         };
 
         info!("stepped down as the leading agent");
-        *self.metrics.lock() = Arc::new(Metrics::of_agent(false));
+        *self.metrics.lock() = Arc::new(Metrics::for_agent(false));
         self.last_order_at.take();
 
         if let Some((election, lease)) = &platform.elected {
@@ -274,7 +274,7 @@ impl Agent {
         platform: &HostsPlatform,
         backup_generation: watch::Sender<policy::Settled>,
     ) {
-        let metrics = Metrics::of_agent(true).of_cluster("", &platform.replica().register.cluster.name);
+        let metrics = Metrics::for_agent(true).for_cluster("", &platform.replica().state.cluster.name);
         *self.metrics.lock() = Arc::clone(&metrics);
 
         let connections = ConnectionLimit::new(1);
@@ -303,7 +303,7 @@ impl<'p> Driver<&'p HostsPlatform> for LeaderDriver<'_> {
 
     async fn begin(&mut self, engine: &Engine<&'p HostsPlatform>) -> Turn<()> {
         let platform = engine.platform();
-        let may_lead = self.agent.may_lead(&platform.replica().register, platform.elected.is_some());
+        let may_lead = self.agent.may_lead(&platform.replica().state, platform.elected.is_some());
         if may_lead { Turn::Run(()) } else { Turn::Stop }
     }
 

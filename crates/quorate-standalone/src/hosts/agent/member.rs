@@ -60,7 +60,7 @@ impl Agent {
         let _working = self.working.lock().await;
         let work = self
             .replica()
-            .and_then(|replica| self.members.distribute_credentials(&replica.register.user_files));
+            .and_then(|replica| self.members.distribute_credentials(&replica.state.user_files));
         if let Some(work) = work {
             let _ = tokio::task::spawn_blocking(work).await;
         }
@@ -76,13 +76,13 @@ impl Agent {
 
         // The member keeps running on its own disk even if the agent's disk is full.
         let saved = self.save();
-        let state = &replica.register;
+        let state = &replica.state;
         self.members.set_names(state.names(&self.id()));
 
         let host = state.host_of(&self.id());
         let desired = host
             .and_then(|host| state.member_on(host))
-            .filter(|member| member.by_hand.is_none());
+            .filter(|member| member.manual_peer_url.is_none());
         self.move_other_members_aside(state, desired).await?;
 
         let Some(host) = host else {
@@ -155,7 +155,7 @@ impl Agent {
         let name = &member.name;
         let dir = self.dir.member(name);
         if !files::exists(dir.root())? {
-            self.members.create_member_dir(name, site.ports, &member.recipe)?;
+            self.members.create_member_dir(name, site.ports, &member.template)?;
         }
         site.network.write(&dir)?;
         self.requested_start.set(true);
@@ -273,7 +273,7 @@ impl Agent {
         }
 
         let replica = self.replica()?;
-        let state = &replica.register;
+        let state = &replica.state;
         let host = &state.host_of(&self.id())?.spec.name;
         if state.is_drained(host) {
             return Some(drain_notice(host));
@@ -304,8 +304,8 @@ impl Agent {
     /// Returns the address and the network settings that the member gets when it is recreated.
     pub(super) fn desired_site(&self) -> Option<Site> {
         let replica = self.replica()?;
-        let host = replica.register.host_of(&self.id())?;
-        Some(replica.register.site(&host.spec))
+        let host = replica.state.host_of(&self.id())?;
+        Some(replica.state.site(&host.spec))
     }
 
     /// Stops the member.
@@ -385,8 +385,8 @@ fn peer_urls(state: &StoredState, own: &MemberEntry) -> BTreeSet<String> {
         if let Some(member) = state.member_on(host)
             && member.name != own.name
         {
-            let endpoint = state.site(&host.spec).endpoint(&member.recipe.transport);
-            urls.insert(member.by_hand.clone().unwrap_or(endpoint.peer_url));
+            let endpoint = state.site(&host.spec).endpoint(&member.template.transport);
+            urls.insert(member.manual_peer_url.clone().unwrap_or(endpoint.peer_url));
         }
     }
 
@@ -404,7 +404,7 @@ fn restart_delay(dir: &MemberDir, failures: u32) -> Duration {
     let policy = Policy::default();
     // A removed member exits before the cluster state drops it, and would only exit again.
     if log_tail::shows_removal(&dir.log()) {
-        policy.back_off
+        policy.max_backoff
     } else {
         policy.restart_after(failures)
     }

@@ -135,7 +135,7 @@ impl Agent {
         }
 
         let lock = Lock::take(&dir).map_err(|error| match error {
-            LockError::Held { folder: dir, holder } => {
+            LockError::Held { dir, holder } => {
                 HostsError::Failed(format!("another agent is already running in {dir} (PID {holder})"))
             }
             other => other.into(),
@@ -172,7 +172,7 @@ impl Agent {
             listeners: ports::Listeners::default(),
             failures: Failures::default(),
             store_id: RefCell::default(),
-            metrics: Arc::new(Mutex::new(Arc::new(Metrics::of_agent(false)))),
+            metrics: Arc::new(Mutex::new(Arc::new(Metrics::for_agent(false)))),
         })
     }
 
@@ -317,9 +317,9 @@ impl Agent {
         };
 
         if let Some(known) = &known
-            && known.register.extras.uncommitted.edited_from.is_some()
-            && merged.register.extras.uncommitted.edited_from.is_none()
-            && merged.register.cluster.spec != known.register.cluster.spec
+            && known.state.extras.uncommitted.edited_from.is_some()
+            && merged.state.extras.uncommitted.edited_from.is_none()
+            && merged.state.cluster.spec != known.state.cluster.spec
         {
             warn!("another change has replaced the spec that was applied without a leading agent");
         }
@@ -351,8 +351,8 @@ impl Agent {
             store_password(&self.dir, password)?;
         }
 
-        self.members.set_names(replica.register.names(&self.id()));
-        if self.check_address(&replica.register).is_ok() {
+        self.members.set_names(replica.state.names(&self.id()));
+        if self.check_address(&replica.state).is_ok() {
             self.members.renew_certificates();
         }
 
@@ -393,7 +393,7 @@ fn load_state(dir: &HostDir) -> Result<(AgentFile, Option<Replica>)> {
 
 /// Recreates a missing `agent.yaml`. With a new ID, the agent would take its host for removed, and give up its member.
 fn recover_identity(dir: &HostDir, replica: Option<&Replica>) -> Result<AgentFile> {
-    for member in replica.iter().flat_map(|replica| &replica.register.members) {
+    for member in replica.iter().flat_map(|replica| &replica.state.members) {
         if files::exists(dir.member(&member.name).root())? {
             let file = AgentFile { id: member.agent.clone(), member: Some(member.name.clone()) };
             files::write_yaml(&dir.agent(), &file)?;

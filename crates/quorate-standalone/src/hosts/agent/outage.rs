@@ -46,9 +46,9 @@ impl Agent {
         let Some(replica) = self.replica() else {
             return Ok(());
         };
-        let has_formed = replica.register.cluster.record.cluster_id.is_some();
+        let has_formed = replica.state.cluster.record.cluster_id.is_some();
         let is_leaderless = self.election_error.borrow().is_some() && self.leading.borrow().is_none();
-        if !has_formed || !is_leaderless || !self.has_to_repair(agents, &replica.register).await {
+        if !has_formed || !is_leaderless || !self.has_to_repair(agents, &replica.state).await {
             return Ok(());
         }
 
@@ -91,7 +91,7 @@ async fn repair(platform: &HostsPlatform) -> Result<()> {
         return Ok(());
     }
 
-    if world.configurations != platform.replica().register.cluster.configurations {
+    if world.configurations != platform.replica().state.cluster.configurations {
         platform.record_configurations(&world.configurations).await?;
     }
 

@@ -20,7 +20,7 @@ pub(super) async fn until_unreachable(agents: &Agents, platform: &HostsPlatform,
     let mut failures = 0;
     while failures < CHECKS {
         sleep(CHECK_INTERVAL).await;
-        if is_reached(agents, &platform.replica().register, own_id).await {
+        if is_reached(agents, &platform.replica().state, own_id).await {
             failures = 0;
         } else {
             failures += 1;

@@ -33,16 +33,16 @@ impl Agent {
         *self.members.binaries.lock() = binaries;
 
         let Sides { peer, client } = self.members.observe_certificates().unwrap_or_else(|error| {
-            Sides::each(|_| Certificates { shortcoming: Some(error.to_string()), ..Certificates::default() })
+            Sides::each(|_| Certificates { defect: Some(error.to_string()), ..Certificates::default() })
         });
 
         Report {
             agent: self.id(),
             now,
-            trouble: self.member_error.borrow().clone(),
+            problem: self.member_error.borrow().clone(),
             versions,
             member: None,
-            leaves: Sides { peer: peer.leaves, client: client.leaves },
+            leaf_certificates: Sides { peer: peer.leaf_certificates, client: client.leaf_certificates },
             snapshots: self.members.snapshots.seen(),
             network: Network::default(),
             oom_killed: None,
@@ -52,13 +52,13 @@ impl Agent {
             data_fault: None,
             integrity: None,
             database_revision: None,
-            certificate_faults: Sides { peer: peer.shortcoming, client: client.shortcoming },
+            certificate_faults: Sides { peer: peer.defect, client: client.defect },
             has_skipped_trial: false,
             reads_for_recovery: true,
             uncommitted_generation: self
                 .replica()
-                .filter(|replica| replica.register.extras.uncommitted.edited_from.is_some())
-                .map(|replica| replica.register.cluster.generation),
+                .filter(|replica| replica.state.extras.uncommitted.edited_from.is_some())
+                .map(|replica| replica.state.cluster.generation),
             is_down: self.is_down(),
             instance: self.instance.clone(),
             store_id: self.store_id.borrow().clone(),
@@ -72,7 +72,7 @@ impl Agent {
             Ok((process, data, site, file))
         });
 
-        let (process, data, made) = match observed {
+        let (process, data, config) = match observed {
             Ok((process, data, site, file)) => {
                 let process = self.reported_process(&name, process, &site, &file, now);
                 report.network = site.network;
@@ -83,7 +83,7 @@ impl Agent {
                 let process = match self.members.running_since(&name, now) {
                     Some(since) => Process::Running { since },
                     None => Process::Blocked {
-                        why: format!("{reason}, or replace the member with `quorate replace {name}`"),
+                        reason: format!("{reason}, or replace the member with `quorate replace {name}`"),
                         at: now,
                     },
                 };
@@ -98,7 +98,7 @@ impl Agent {
             report.database_revision = database_revision(&self.dir.member(&name).data());
         }
 
-        report.member = Some(MemberReport { name, made, process, data: (&data).into() });
+        report.member = Some(MemberReport { name, config, process, data: (&data).into() });
         report.integrity = data.integrity();
         report.data_fault = DataFault::from_contents(data.contents);
     }
@@ -116,15 +116,15 @@ impl Agent {
             // A new member is added to etcd only once its ports are free.
             Process::NotStarted => match ports::check(site, &file.transport, &[]) {
                 Ok(()) => process,
-                Err(why) => Process::Blocked { why, at: now },
+                Err(reason) => Process::Blocked { reason, at: now },
             },
             Process::Exited { .. } => match self.stop_reason() {
-                Some(why) => Process::Blocked { why, at: now },
+                Some(reason) => Process::Blocked { reason, at: now },
                 None => process,
             },
             // The agent retries on its own, so the planner only needs to know how long that has failed.
-            Process::Blocked { why, at } => {
-                Process::Blocked { why, at: self.members.blocked_since(name).unwrap_or(at) }
+            Process::Blocked { reason, at } => {
+                Process::Blocked { reason, at: self.members.blocked_since(name).unwrap_or(at) }
             }
             Process::Running { .. } => process,
         }

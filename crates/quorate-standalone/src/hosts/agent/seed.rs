@@ -83,13 +83,14 @@ impl Agent {
     }
 
     pub(super) async fn seed(&self, order: &SeedOrder) -> Result<Restored> {
-        let SeedOrder { name, version, peer_url, token, seen, clients } = order;
+        let SeedOrder { name, version, peer_url, token, highest_revision, clients } = order;
         backup::check(&self.snapshot()).await?;
 
         let work = WorkDir::begin(self.dir.seeds().join(&name.0))?;
-        let seed = Seed { name, peer_url, token, folder: work.path() };
+        let seed = Seed { name, peer_url, token, dir: work.path() };
         let binaries = self.etcd_binaries(*version)?;
-        let result = backup::restore(clients.clone(), &binaries, &self.snapshot(), &seed, *seen).await;
+        let result =
+            backup::restore(clients.clone(), &binaries, &self.snapshot(), &seed, *highest_revision).await;
         files::remove(&self.snapshot())?;
 
         let restored = result?;

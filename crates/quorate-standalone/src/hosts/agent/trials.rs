@@ -51,7 +51,7 @@ impl Agent {
         let Some(replica) = self.replica() else {
             return false;
         };
-        let state = &replica.register;
+        let state = &replica.state;
         state.host_of(&self.id()).is_some_and(|host| state.is_drained(&host.spec.name))
     }
 
@@ -59,9 +59,9 @@ impl Agent {
     fn other_member(&self) -> Option<Endpoint> {
         let replica = self.replica()?;
         let (member, host) = replica
-            .register
+            .state
             .placed()
             .find(|(member, _)| member.started && member.agent != self.id())?;
-        Some(replica.register.site(&host.spec).endpoint(&member.recipe.transport))
+        Some(replica.state.site(&host.spec).endpoint(&member.template.transport))
     }
 }

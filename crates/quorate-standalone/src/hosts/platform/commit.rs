@@ -22,14 +22,14 @@ impl HostsPlatform {
     /// the hosts reject the previous leader.
     pub(crate) async fn take_over(&self) -> Result<()> {
         let mut replica = Replica::clone(&self.replica());
-        let epoch = replica.register.stamp.life;
+        let epoch = replica.state.stamp.epoch;
 
         if let Some((election, _)) = &self.elected
             && let Some(stored) =
                 election.read().await?.and_then(|value| self.agents.authority.verify(&value))
         {
             // With equal stamps etcd wins, because the hosts' copy may be an edit that was made without a leader.
-            if stored.cluster.uid == replica.register.cluster.uid {
+            if stored.cluster.uid == replica.state.cluster.uid {
                 replica = Replica::from(stored).merged(replica);
             }
         }
@@ -39,7 +39,7 @@ impl HostsPlatform {
             return Err(HostsError::Failed("no reachable agent has the current admin password".into()));
         }
 
-        replica.register.stamp = self.takeover_stamp(epoch, replica.register.stamp).await?;
+        replica.state.stamp = self.takeover_stamp(epoch, replica.state.stamp).await?;
         self.replica.replace(Rc::new(replica));
         self.change(|_| Ok(())).await
     }
@@ -47,8 +47,8 @@ impl HostsPlatform {
     /// Returns the stamp under which this leader writes. Fails if the newest `known` stamp fences it.
     async fn takeover_stamp(&self, epoch: u64, known: Stamp) -> Result<Stamp> {
         let mut stamp = match &self.elected {
-            Some((_, lease)) => Stamp { life: epoch, term: lease.term, raft_term: lease.raft_term, ..known },
-            None => Stamp { life: epoch, term: 0, raft_term: 0, ..known },
+            Some((_, lease)) => Stamp { epoch, term: lease.term, raft_term: lease.raft_term, ..known },
+            None => Stamp { epoch, term: 0, raft_term: 0, ..known },
         };
 
         if let Some((election, lease)) = &self.elected
@@ -76,17 +76,17 @@ impl HostsPlatform {
                 continue;
             };
             let has_newer_edit =
-                report.uncommitted_generation > Some(self.replica().register.cluster.generation);
+                report.uncommitted_generation > Some(self.replica().state.cluster.generation);
             if !has_newer_edit {
                 continue;
             }
 
-            let view = self.agents.request(&host.spec, &Request::Known).await;
+            let view = self.agents.request(&host.spec, &Request::View).await;
             if let Ok(AgentView { replica: Some(edited), .. }) = view
-                && edited.register.extras.uncommitted.edited_from == Some(state.cluster.generation)
+                && edited.state.extras.uncommitted.edited_from == Some(state.cluster.generation)
             {
                 self.request(|state| {
-                    state.merge_uncommitted(&edited.register);
+                    state.merge_uncommitted(&edited.state);
                     Ok(())
                 })
                 .await?;
@@ -112,33 +112,33 @@ impl HostsPlatform {
         let _writing = self.writing.lock().await;
         let before = self.replica();
         let mut next = Replica::clone(&before);
-        edit(&mut next.register)?;
+        edit(&mut next.state)?;
 
-        let taken_down = gate::taken_down(&before.register, &next.register);
+        let taken_down = gate::taken_down(&before.state, &next.state);
         gate::check(&self.agents, &before, &taken_down).await?;
         Box::pin(self.commit(next)).await?;
 
         self.requested.notify_one();
-        Ok(self.replica().register.clone())
+        Ok(self.replica().state.clone())
     }
 
     async fn commit(&self, mut next: Replica) -> Result<()> {
         if self.is_leaderless {
-            next.register.extras.uncommitted.repairs += 1;
+            next.state.extras.uncommitted.repairs += 1;
             self.replica.replace(Rc::new(next));
             return Ok(());
         }
 
         let before = self.replica();
         // Before the cluster has formed, no term fences a leader whose host was removed.
-        if self.elected.is_none() && before.register.host_of(&self.own_id).is_none() {
+        if self.elected.is_none() && before.state.host_of(&self.own_id).is_none() {
             return Err(HostsError::NotLeading);
         }
 
-        next.register.extras.uncommitted = Uncommitted::default();
-        next.register.record_removed_hosts(&before.register, self.agents.authority.id());
-        if !Tls::server_only(next.register.cluster.spec.tls.as_ref()) {
-            next.register.extras.replaced_exposed_members = false;
+        next.state.extras.uncommitted = Uncommitted::default();
+        next.state.record_removed_hosts(&before.state, self.agents.authority.id());
+        if !Tls::server_only(next.state.cluster.spec.tls.as_ref()) {
+            next.state.extras.replaced_exposed_members = false;
         }
 
         if next.keys != before.keys || next.password != before.password {
@@ -149,8 +149,8 @@ impl HostsPlatform {
         // A failed write may still have reached etcd or a host. The unchanged state gets a higher stamp so
         // that it supersedes that write.
         let mut unchanged = Replica::clone(&before);
-        next.register.stamp.number += 1;
-        unchanged.register.stamp.number += 2;
+        next.state.stamp.number += 1;
+        unchanged.state.stamp.number += 2;
 
         let written = self.write(&next).await;
         self.replica.replace(Rc::new(if written.is_ok() { next } else { unchanged }));
@@ -159,7 +159,7 @@ impl HostsPlatform {
 
     async fn write(&self, replica: &Replica) -> Result<()> {
         if let Some((election, lease)) = &self.elected {
-            let signed = self.agents.authority.sign(&replica.register)?;
+            let signed = self.agents.authority.sign(&replica.state)?;
             let is_stored = election.write(lease, &signed).await?;
             if is_stored {
                 return Ok(());
@@ -172,7 +172,7 @@ impl HostsPlatform {
 
     /// Writes the cluster state to disk on a majority of the hosts that have a member.
     pub(super) async fn replicate(&self, replica: &Replica) -> Result<()> {
-        let state = &replica.register;
+        let state = &replica.state;
         let responses = self.agents.order_all(replica, Order::Keep).await;
 
         let (succeeded, mut failed): (Vec<_>, Vec<_>) = state

@@ -24,7 +24,7 @@ impl StoredState {
         let incoming = other.extras.uncommitted;
 
         let base = own.edited_from.unwrap_or(self.cluster.generation);
-        let has_same_base = self.stamp.life == other.stamp.life && incoming.edited_from == Some(base);
+        let has_same_base = self.stamp.epoch == other.stamp.epoch && incoming.edited_from == Some(base);
         if has_same_base && other.cluster.generation > self.cluster.generation {
             self.cluster.spec.clone_from(&other.cluster.spec);
             self.cluster.generation = other.cluster.generation;
@@ -36,7 +36,7 @@ impl StoredState {
             self.extras.uncommitted.repairs = incoming.repairs;
             for member in &mut self.members {
                 if let Some(repaired) = other.members.iter().find(|repaired| repaired.name == member.name) {
-                    member.recipe.clone_from(&repaired.recipe);
+                    member.template.clone_from(&repaired.template);
                     member.draining = repaired.draining;
                 }
             }

@@ -15,7 +15,7 @@ fn original() -> Replica {
 
 fn rotate(replica: &Replica, new: &str, agent_ca: &str) -> Result<Replica, HostsError> {
     let (mut next, replaced) = (replica.clone(), replica.password.as_ref().unwrap().fingerprint());
-    next.register.stamp.number += 1;
+    next.state.stamp.number += 1;
     next.rotate_password(&replaced, Password::new(new), &ca(agent_ca))
         .map(|()| next)
 }
@@ -28,9 +28,9 @@ fn current(replica: &Replica) -> &str {
 fn the_cluster_state_decides_which_password_is_current() {
     let mut before = original();
     let lagging = before.clone();
-    before.register.stamp.number += 1;
+    before.state.stamp.number += 1;
     let next = rotate(&before, "1", "a").unwrap();
-    let from_etcd = || Replica::from(next.register.clone());
+    let from_etcd = || Replica::from(next.state.clone());
     for host in [&before, &lagging] {
         // An order that was already on its way must not make the host forget the new password.
         let prepared = host.clone().merged(before.with_secrets_of(&next)).merged(before.clone());
@@ -62,20 +62,20 @@ fn a_removed_host_must_be_locked_out_first() {
     let mut replica = original();
     let refusal = |replica: &Replica, agent_ca| rotate(replica, "1", agent_ca).unwrap_err().to_string();
     ChangeRequest::ForgetHost("c".into())
-        .apply(&mut replica.register, Timestamp::now())
+        .apply(&mut replica.state, Timestamp::now())
         .unwrap();
     assert!(refusal(&replica, "old").contains("host c would receive it"));
 
-    let before = replica.register.clone();
-    replica.register.members.pop();
-    replica.register.drop_removed_hosts();
+    let before = replica.state.clone();
+    replica.state.members.pop();
+    replica.state.drop_removed_hosts();
     let mut by_earlier_release = replica.clone();
-    replica.register.record_removed_hosts(&before, ca("old"));
-    let after = by_earlier_release.register.clone();
-    by_earlier_release.register.record_removed_hosts(&after, ca("old"));
+    replica.state.record_removed_hosts(&before, ca("old"));
+    let after = by_earlier_release.state.clone();
+    by_earlier_release.state.record_removed_hosts(&after, ca("old"));
     for mut replica in [replica, by_earlier_release] {
         assert!(refusal(&replica, "old").contains("host rekey"));
-        replica.register.record_removed_hosts(&after, ca("new"));
+        replica.state.record_removed_hosts(&after, ca("new"));
         assert!(rotate(&replica, "1", "new").is_ok());
     }
 }

@@ -34,8 +34,8 @@ fn an_agent_that_is_too_old_never_means_that_data_is_absent() {
         assert_ne!(member.data.contents, Contents::Absent, "{member:?}");
         assert_eq!(member.misplaced, None);
     }
-    let trouble = seen.hosts[0].trouble.as_ref().unwrap();
-    assert!(trouble.contains("upgrade it with `quorate up`"), "{trouble}");
+    let problem = seen.hosts[0].problem.as_ref().unwrap();
+    assert!(problem.contains("upgrade it with `quorate up`"), "{problem}");
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn the_added_fields_are_sent_and_stored_beside_the_spec() {
     let change = ChangeRequest::Apply(Some(Box::new(state.cluster.spec.clone())), Vec::new());
     let sent = json!(Request::for_change(change));
     assert_eq!(sent["Amend"]["Apply"]["added"], added);
-    let Request::Amend(received) = serde_json::from_value(sent).unwrap() else {
+    let Request::ChangeSettings(received) = serde_json::from_value(sent).unwrap() else {
         panic!("not an amendment");
     };
     assert!(matches!(received.into(), ChangeRequest::Apply(Some(spec), _) if *spec == state.cluster.spec));
@@ -71,7 +71,7 @@ fn a_drain_is_sent_as_an_amendment() {
     let sent = json!(Request::for_change(ChangeRequest::Drain("a".into())));
     assert_eq!(sent, json!({ "Amend": { "Drain": "a" } }));
 
-    let Request::Amend(received) = serde_json::from_value(sent).unwrap() else {
+    let Request::ChangeSettings(received) = serde_json::from_value(sent).unwrap() else {
         panic!("not an amendment");
     };
     assert!(matches!(received.into(), ChangeRequest::Drain(host) if host == "a"));

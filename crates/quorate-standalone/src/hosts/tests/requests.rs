@@ -19,7 +19,7 @@ fn report_result(agent: &str, versions: &[&str]) -> ReportResult {
 
 #[test]
 fn a_new_leader_supersedes_a_term_that_is_ahead_of_the_revision() {
-    let stamp = |epoch, term, raft_term| Stamp { life: epoch, term, raft_term, number: 0 };
+    let stamp = |epoch, term, raft_term| Stamp { epoch, term, raft_term, number: 0 };
     for (known, own, takes_over) in [
         (stamp(0, 409, 0), stamp(0, 29, 0), true),
         (stamp(0, 29, 0), stamp(0, 29, 0), true),
@@ -108,11 +108,11 @@ fn a_new_member_goes_to_a_spare_that_can_run_it() {
         .extend(["d=10.0.0.4", "e=10.0.0.5", "f=10.0.0.6"].map(|spec| host(spec, &spec[..1])));
     ChangeRequest::Drain("e".into()).apply(&mut state, Timestamp::now()).unwrap();
     let mut all = ["a", "b", "c", "d", "e", "f"].map(|agent| report_result(agent, &[DEFAULT_VERSION]));
-    all[1] = Err(CallError::Unreachable { host: "b".into(), socket: String::new(), why: String::new() });
+    all[1] = Err(CallError::Unreachable { host: "b".into(), socket: String::new(), reason: String::new() });
     all[3] = report_result("d", &["3.5.35"]);
     let seen = observed(&state.into(), &all, Default::default(), Timestamp::now()).unwrap();
     assert_eq!(choose(&seen.hosts).unwrap().name, "f");
-    assert!(seen.hosts[1].trouble.as_ref().unwrap().ends_with("run `quorate host forget b`"));
+    assert!(seen.hosts[1].problem.as_ref().unwrap().ends_with("run `quorate host forget b`"));
     assert!(seen.members.iter().all(|member| member.drift.is_none()));
 }
 
@@ -133,8 +133,8 @@ fn changes_are_listed_with_their_risks() {
         "app",
     );
     let lines = |from: &Manifest, to: &Manifest| {
-        let before = RecordFile::new(from, PinnedDefaults::of_spec(&from.spec));
-        Vec::from_iter(changes::of_spec(&before, &to.spec, &to.users).iter().map(ToString::to_string))
+        let before = RecordFile::new(from, PinnedDefaults::from_spec(&from.spec));
+        Vec::from_iter(changes::to_spec(&before, &to.spec, &to.users).iter().map(ToString::to_string))
     };
     let expected = [
         "spec.auth.mode: Enabled → Disabled (turns off authentication)",
@@ -154,7 +154,7 @@ fn changes_are_listed_with_their_risks() {
 fn a_removed_host_is_remembered_until_it_is_added_again() {
     let (mut state, spare) = (stored_state(), host("d=10.0.0.4", "d"));
     let risks = |state: &StoredState| {
-        let changes = changes::of_hosts(state, std::slice::from_ref(&spare.spec), &HostSettings::default());
+        let changes = changes::to_hosts(state, std::slice::from_ref(&spare.spec), &HostSettings::default());
         Vec::from_iter(changes.into_iter().map(|change| change.risk))
     };
     assert_eq!(risks(&state), [None]);

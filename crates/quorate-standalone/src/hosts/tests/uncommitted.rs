@@ -15,7 +15,7 @@ fn edited(mut state: StoredState, size: i64) -> StoredState {
 fn merged(one: &StoredState, other: &StoredState) -> StoredState {
     let result = Replica::from(one.clone()).merged(other.clone().into());
     assert_eq!(result, Replica::from(other.clone()).merged(one.clone().into()));
-    result.register
+    result.state
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn an_edit_survives_until_a_leader_accepts_another_request_or_the_data_is_replac
         assert_eq!(merged(&committed, &second), committed);
     }
 
-    let restored = StoredState { stamp: Stamp { life: 1, ..base.stamp }, ..base };
+    let restored = StoredState { stamp: Stamp { epoch: 1, ..base.stamp }, ..base };
     assert_eq!(merged(&restored, &second), restored);
 }
 

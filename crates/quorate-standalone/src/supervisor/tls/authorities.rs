@@ -30,7 +30,7 @@ pub fn read_authorities(dir: &ClusterDir, side: Side) -> Result<Authorities, Fil
         return Ok(Authorities::default());
     }
 
-    Ok(Authorities::of(&stored).kept_in(&path.display().to_string()))
+    Ok(Authorities::from_entries(&stored).kept_in(&path.display().to_string()))
 }
 
 /// Reads one CA with its key, whether or not it issues certificates yet.

@@ -107,7 +107,7 @@ pub(in crate::supervisor) fn next_leaf(
     let dir = member.certificate(side);
     // etcd cannot read such a certificate either, so nothing is lost by replacing it.
     let stored = read(&dir, ["tls.crt", "tls.key"], authorities)
-        .unwrap_or_else(|error| StoredCertificate::Unreadable { why: error.to_string() });
+        .unwrap_or_else(|error| StoredCertificate::Unreadable { reason: error.to_string() });
     let issued = issue_if_due(&stored, &leaf_request(file, side, issuer, names), authorities, lifetime)?;
 
     if let (Some(issued), StoredCertificate::Leaf(_)) = (&issued, stored) {
@@ -186,7 +186,7 @@ pub(crate) fn renew_client_leaf(
     let has_bundle_changed = files::read(&path.join("ca.crt"))?.as_deref() != Some(&trust);
     let stored = match read(&path, ["client.crt", "client.key"], authorities)? {
         StoredCertificate::Leaf(_) if has_bundle_changed => {
-            StoredCertificate::Unreadable { why: "the CA bundle has changed".into() }
+            StoredCertificate::Unreadable { reason: "the CA bundle has changed".into() }
         }
         stored => stored,
     };
@@ -324,7 +324,7 @@ pub(in crate::supervisor) fn certificate_files(
     member: &MemberDir,
     file: &MemberFile,
 ) -> Sides<Option<CertificateFiles>> {
-    CertificateFiles::of(&file.transport, |side| {
+    CertificateFiles::for_transport(&file.transport, |side| {
         let dir = member.certificate(side);
         [dir.join("tls.crt"), dir.join("tls.key"), member.trust(side)]
     })

@@ -113,7 +113,7 @@ impl UserFiles {
             self.logins.own_password(user, admin)
         } else if logs_in || self.passwords {
             let generation = self.generations.get(user).copied().unwrap_or_default();
-            admin.map(|admin| admin.of_user(user, generation))
+            admin.map(|admin| admin.derive_for_user(user, generation))
         } else {
             None
         };

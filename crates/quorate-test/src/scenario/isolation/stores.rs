@@ -183,7 +183,7 @@ impl<P: UsesBucket> Recorded<P> {
         let recorded = state
             .objects
             .keys()
-            .filter_map(|key| SegmentName::of(key))
+            .filter_map(|key| SegmentName::from_key(key))
             .map(|name| name.last)
             .max();
         assert!(recorded >= Some(revision), "{recorded:?} is before revision {revision}");
@@ -320,11 +320,11 @@ pub fn a_store_with_a_copy_of_itself(platform: impl UsesBucket) {
     let base = cluster
         .objects_under("etcd/")
         .keys()
-        .find_map(|key| BackupLocation::of(key))
+        .find_map(|key| BackupLocation::from_key(key))
         .unwrap();
     let expired = |day| format!("{}/2020-01-0{day}T00-00-00.000Z", base.timeline_dir());
-    cluster.copy(&base.folder, &expired(1));
-    cluster.copy(&base.folder, &expired(2));
+    cluster.copy(&base.dir, &expired(1));
+    cluster.copy(&base.dir, &expired(2));
     cluster.copy("etcd/", COPY);
     let copied = cluster.objects_under(COPY);
 

@@ -75,7 +75,7 @@ fn labels_choose_an_address_that_leads_to_the_container() {
         });
         docker.run("network connect back second");
         docker.run_web("lacking", "-p 80 -l registrator.network=back");
-        let preview = Preview::of("unix:///run/docker.sock", &[], &["-ip", ADDRESS]);
+        let preview = Preview::run("unix:///run/docker.sock", &[], &["-ip", ADDRESS]);
         assert_eq!(preview.keys.len(), all.len(), "{}", preview.log);
         assert!(preview.log.contains(r#"names the network "back""#), "{}", preview.log);
         for (name, id, start) in all {

@@ -112,7 +112,9 @@ impl Installation {
         };
 
         let members = self.admin.observe(&survey.replica).await?.members;
-        let running = members.iter().filter_map(|member| Minor::of(&member.report.as_ref()?.version));
+        let running = members
+            .iter()
+            .filter_map(|member| Minor::from_version(&member.report.as_ref()?.version));
         if running.min().is_none_or(|oldest| oldest <= configured.minor()) {
             return Ok(());
         }
@@ -163,7 +165,9 @@ async fn with_tools(etcd: &Path, version: EtcdVersion, report: &dyn Fn(&str)) ->
 
         // The line is `etcdutl version: 3.6.16`.
         let line = version_line(&path, "version").unwrap_or_default();
-        let tool_minor = line.split_once(" version: ").and_then(|(_, version)| Minor::of(version));
+        let tool_minor = line
+            .split_once(" version: ")
+            .and_then(|(_, version)| Minor::from_version(version));
         if tool_minor == Some(version.minor()) {
             binaries.push(Binary::read(&path, install_path(version, name)).await?);
         } else {

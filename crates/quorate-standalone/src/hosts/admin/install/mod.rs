@@ -188,7 +188,7 @@ impl Installation {
                 "{name} has a different agents.pem, so it belongs to another cluster: if the host was \
                  forgotten before a `quorate host rekey`, stop its agent and delete {AGENT} on the host; if \
                  the rekey ran on another machine, delete {} on this machine",
-                self.admin.folder.authority().display()
+                self.admin.dir.authority().display()
             )));
         }
         Ok(())
@@ -230,9 +230,9 @@ impl Installation {
         report: &dyn Fn(&str),
     ) -> Result<()> {
         let etcd_binaries = self.required_binaries(binaries, versions, report).await?;
-        if !self.admin.folder.is_of_agent() {
+        if !self.admin.dir.is_of_agent() {
             for binary in &etcd_binaries {
-                binary.keep_copy(&self.admin.folder.binary_copies()).await?;
+                binary.keep_copy(&self.admin.dir.binary_copies()).await?;
             }
         }
 
@@ -317,8 +317,8 @@ impl Admin {
         collect_results(join_all(hosts.iter().map(inspect)).await)?;
 
         let pem = AgentAuthority::generate()?;
-        if !self.folder.is_of_agent() {
-            files::write_private(&self.folder.authority(), pem.reveal())?;
+        if !self.dir.is_of_agent() {
+            files::write_private(&self.dir.authority(), pem.reveal())?;
         }
 
         let restarts = hosts
@@ -326,7 +326,7 @@ impl Admin {
             .map(|host| ssh::run(host, &["start", UNIT, SHUTDOWN_UNIT], pem.reveal().as_bytes()));
         collect_results(join_all(restarts).await)?;
 
-        let renewed = Self::new(self.folder.clone(), pem, &hosts)?;
+        let renewed = Self::new(self.dir.clone(), pem, &hosts)?;
         collect_results(join_all(hosts.iter().map(|host| renewed.await_agent(host))).await).map(drop)
     }
 }
@@ -352,7 +352,7 @@ fn check_member_kept(state: &StoredState, host: &HostSpec, inspection: &Inspecti
         return Ok(());
     };
 
-    let was_run_by_agent = member.started && member.by_hand.is_none();
+    let was_run_by_agent = member.started && member.manual_peer_url.is_none();
     if !was_run_by_agent || inspection.pem.is_some() {
         return Ok(());
     }
