@@ -8,7 +8,8 @@ use quorate_api::{API_VERSION, KIND, defaults_among, manifest::Manifest};
 use quorate_standalone::{
     local::{manifest::follow_in, owner, setup},
     supervisor::{
-        ProcessError, binaries::Binaries, cluster_dir::ClusterDir, lock::Lock, own_files, state::RecordFile,
+        SupervisorError, binaries::Binaries, cluster_dir::ClusterDir, lock::Lock, own_files,
+        state::RecordFile,
     },
 };
 use quorate_util::files;
@@ -86,7 +87,7 @@ pub(super) fn refuse_foreign_files(paths: Vec<PathBuf>) -> Result<(), CommandErr
     }
     Err(CommandError::refused(&[format!(
         "{}, or choose another directory with --dir",
-        ProcessError::InTheWay(paths)
+        SupervisorError::InTheWay(paths)
     )]))
 }
 

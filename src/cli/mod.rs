@@ -135,7 +135,7 @@ pub(crate) enum Command {
     /// The new member gets a new name and ID, and receives its data from the leader. A healthy member is removed
     /// only after the new member has joined, unless the new member needs its host, node or quota.
     #[command(after_help = args::examples::REPLACE)]
-    Replace(AskArgs),
+    Replace(ReplaceArgs),
     /// Restart one member, or all members one at a time.
     ///
     /// Members keep their data. A healthy member is stopped only if the other members form a quorum without
@@ -368,7 +368,7 @@ pub(crate) struct RestartArgs {
 
 /// The arguments of `quorate replace`.
 #[derive(Debug, Args)]
-pub(crate) struct AskArgs {
+pub(crate) struct ReplaceArgs {
     #[command(flatten)]
     target: Target,
     /// The member to replace, or its host.

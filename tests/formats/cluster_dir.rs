@@ -32,7 +32,7 @@ fn an_edit_that_dc998d0_rejected_stays_rejected_until_it_is_reverted() {
     let _turn = lock_fixture_ports(PORT_LOCK);
     let etcd_dir = tempfile::tempdir().unwrap();
     let mut up = Up::prepare(&rejection::etcd_without_trials(etcd_dir.path(), "3.6.18"), 3);
-    unpack_folder("dc998d0", &up);
+    unpack_dir("dc998d0", &up);
     fs::remove_file(up.dir().join("status.yaml")).unwrap();
 
     up.run();
@@ -46,7 +46,7 @@ fn the_added_fields_and_the_rejection_of_e2e7a12_stay_in_effect() {
     let _turn = lock_fixture_ports(PORT_LOCK);
     let etcd_dir = tempfile::tempdir().unwrap();
     let mut up = Up::prepare(&rejection::etcd_without_trials(etcd_dir.path(), "3.6.18"), 3);
-    let store = unpack_folder("e2e7a12", &up);
+    let store = unpack_dir("e2e7a12", &up);
     let generation = up.status().observed_generation;
     fs::remove_file(up.dir().join("status.yaml")).unwrap();
 
@@ -83,7 +83,7 @@ fn the_added_fields_and_the_rejection_of_e2e7a12_stay_in_effect() {
 }
 
 /// Unpacks a cluster directory, and returns the new location of its backup store.
-fn unpack_folder(commit: &str, up: &Up) -> PathBuf {
+fn unpack_dir(commit: &str, up: &Up) -> PathBuf {
     unpack(&format!("{commit}/folder.tar.gz"), &up.dir());
 
     let store = up.dir().with_file_name("store");
@@ -108,7 +108,7 @@ fn assert_revert_restarts_no_member(up: &Up) {
 fn open(commit: &str, written_version: &str) {
     let fixture = fixture(commit);
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    unpack_folder(commit, &up);
+    unpack_dir(commit, &up);
     // The etcd binary under test may be a later patch release.
     let manifest = up.dir().join("cluster.yaml");
     let version = up.binary.version.to_string();

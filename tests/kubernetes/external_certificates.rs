@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_pki::{Authority, Certificate, Issued, Request, SecretKey};
+use quorate_pki::{Ca, Certificate, Issued, Request, SecretKey};
 use quorate_test::{
     keys::assert_no_key_is_exposed,
     kubernetes::namespace::{TestNamespace, secret},
@@ -22,21 +22,21 @@ pub const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(900);
 const SECRETS: &str = "size: 3\ntls:\n  rotationWindow: 5s\n  peer: {mode: Secret, secretName: my-peer}\n  \
      client: {mode: Secret, secretName: my-server, clientSecretName: my-client, plaintext: true}";
 
-pub fn authority(name: &str) -> Authority {
-    Authority::generate(name, Timestamp::now(), YEAR).unwrap()
+pub fn authority(name: &str) -> Ca {
+    Ca::generate(name, Timestamp::now(), YEAR).unwrap()
 }
 
 /// Issues a peer or client TLS certificate that is valid for all members of the cluster `demo`.
-pub fn leaf(namespace: &TestNamespace, authority: &Authority, side: &str) -> Issued {
+pub fn leaf(namespace: &TestNamespace, authority: &Ca, side: &str) -> Issued {
     leaf_since(namespace, authority, side, Timestamp::now())
 }
 
 /// Like `leaf`, but the certificate expired a year ago.
-fn expired(namespace: &TestNamespace, authority: &Authority, side: &str) -> Issued {
+fn expired(namespace: &TestNamespace, authority: &Ca, side: &str) -> Issued {
     leaf_since(namespace, authority, side, Timestamp::now() - 2 * YEAR)
 }
 
-fn leaf_since(namespace: &TestNamespace, authority: &Authority, side: &str, since: Timestamp) -> Issued {
+fn leaf_since(namespace: &TestNamespace, authority: &Ca, side: &str, since: Timestamp) -> Issued {
     let namespace = namespace.kubectl.name();
     let shared = if side == "peer" { "demo-peers" } else { "demo" };
     let names = vec![
@@ -50,7 +50,7 @@ fn leaf_since(namespace: &TestNamespace, authority: &Authority, side: &str, sinc
 }
 
 /// Issues a server certificate that lacks the clientAuth extended key usage.
-fn server_only(namespace: &TestNamespace, authority: &Authority) -> Issued {
+fn server_only(namespace: &TestNamespace, authority: &Ca) -> Issued {
     let names = Certificate::read(&leaf(namespace, authority, "client").certificate)
         .unwrap()
         .names;
@@ -104,7 +104,7 @@ fn certificates_in_secrets_are_validated_used_and_rotated() {
     assert!(namespace.names().is_empty(), "no member may be created");
     let old = authority("old");
     let client = Request { common_name: "operator".into(), names: Vec::new() };
-    let mine = |authority: &Authority| authority.issue(&client, Timestamp::now(), YEAR).unwrap();
+    let mine = |authority: &Ca| authority.issue(&client, Timestamp::now(), YEAR).unwrap();
     let peer = leaf(&namespace, &old, "peer");
     apply_secret(&namespace, "my-peer", old.certificate(), &mine(&old));
     apply_secret(&namespace, "my-server", old.certificate(), &leaf(&namespace, &old, "client"));

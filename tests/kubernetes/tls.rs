@@ -9,7 +9,7 @@ use std::{
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
-use quorate_pki::{Authority, Certificate, Issued, Request, SecretKey};
+use quorate_pki::{Ca, Certificate, Issued, Request, SecretKey};
 use quorate_test::{
     keys::assert_no_key_is_exposed,
     kubectl::WAIT_TIMEOUT,
@@ -161,7 +161,7 @@ fn issue_from_cluster_ca(
     let stored = secret(namespace, &format!("demo-{side}-ca")).unwrap();
     let id = stored["issuer"].trim();
     let key = SecretKey::new(stored[&format!("{id}.key")].as_str());
-    let authority = Authority::load(&stored[&format!("{id}.crt")], key).unwrap();
+    let authority = Ca::load(&stored[&format!("{id}.crt")], key).unwrap();
     let request = Request { common_name: "other".into(), names };
     authority.issue(&request, since, Duration::from_secs(30 * 24 * 3600)).unwrap()
 }

@@ -7,7 +7,7 @@ use std::{
 
 use etcd_client::PermissionType;
 use jiff::Timestamp;
-use quorate_pki::{Authority, Request};
+use quorate_pki::{Ca, Request};
 use quorate_plan::version::Minor;
 use quorate_test::{
     HANG_TIMEOUT,
@@ -365,7 +365,7 @@ async fn tls_to_etcd_requires_trusted_certificates() {
     let dir = tempfile::Builder::new().prefix("quorate-test-").tempdir().unwrap();
     let at = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let (now, day) = (Timestamp::now(), Duration::from_secs(24 * 3600));
-    let authority = Authority::generate("ca", now, day).unwrap();
+    let authority = Ca::generate("ca", now, day).unwrap();
     std::fs::write(at("ca.crt"), authority.certificate()).unwrap();
     for name in ["server", "client"] {
         let request = Request { common_name: name.into(), names: vec!["127.0.0.1".into()] };

@@ -40,7 +40,7 @@ impl Running {
         settings.refresh = refresh;
         let metrics = Metrics::default();
         let mut writer = Writer::new(&settings, "host1", metrics.clone());
-        writer.set_place("host1 10.9.17.201 Docker".into());
+        writer.set_location("host1 10.9.17.201 Docker".into());
         writer.prepare().await.unwrap();
         let (desired, receiver) = watch::channel(None);
         let (leave, left) = oneshot::channel();

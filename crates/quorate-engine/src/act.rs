@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_etcd::{Class, Failure, IdleStream, MemberClient};
 use quorate_plan::{
-    Listed, MemberId, MemberName, Membership, Step, World, auth::AuthChange, configuration,
+    MemberId, MemberListEntry, MemberName, Membership, Step, World, auth::AuthChange, configuration,
     maintenance::NOSPACE,
 };
 
@@ -202,7 +202,7 @@ async fn disarm_removed(clients: &Clients, world: &World) -> Result<(), StepErro
     }
 }
 
-fn is_removed(id: MemberId, list: &[Listed]) -> bool {
+fn is_removed(id: MemberId, list: &[MemberListEntry]) -> bool {
     id != MemberId(0) && list.iter().all(|member| member.id != id)
 }
 

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use quorate_plan::{
-    Decision, MemberName, ProblemKind, Ruling, SpecProblem, World, auth::MAX_PASSWORD_BYTES,
+    Decision, MemberName, ProblemKind, RuleDecision, SpecProblem, World, auth::MAX_PASSWORD_BYTES,
     backlog::Backlog, status::OptionalPart,
 };
 
@@ -21,7 +21,7 @@ pub(super) struct Observation {
 }
 
 /// A decision, with the observation and the time that it is based on.
-type Decided = (Observation, Timestamp, Ruling);
+type Decided = (Observation, Timestamp, RuleDecision);
 
 impl<P: Platform> Engine<P> {
     /// Returns the observed state and the generation of the observed spec.

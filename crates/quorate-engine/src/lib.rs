@@ -65,7 +65,7 @@ pub use self::{
     connection_limit::ConnectionLimit,
     observe::{Clients, observe_world},
     platform::{Observed, Platform},
-    run::{Driver, PassError, Turn},
+    run::{Driver, PassError, PassPermit},
 };
 use quorate_plan::{
     self as plan, Attempts, Decision, Desired, MemberName, Policy, SpecProblem, Step, World,

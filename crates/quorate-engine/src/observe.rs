@@ -9,7 +9,7 @@ use futures::future::join_all;
 use quorate_etcd::{Class, Credentials, Endpoint, Failure, MemberClient, Observer, http::Http};
 use quorate_pki::Password;
 use quorate_plan::{
-    ClusterId, EtcdVersion, Listed, Member, MemberId, MemberName, Membership, MissingRole, Policy,
+    ClusterId, EtcdVersion, Member, MemberId, MemberListEntry, MemberName, Membership, MissingRole, Policy,
     ProbeError, Report, Scheme, World,
     auth::ADMIN,
     divergence::{Divergence, Outcome},
@@ -438,13 +438,13 @@ async fn membership(
 
 /// Builds a member list from the admitted members and their reports. This is the fallback when etcd serves
 /// its list only to members. It omits any member that was added manually.
-fn list_from_reports(members: &[Member]) -> Vec<Listed> {
+fn list_from_reports(members: &[Member]) -> Vec<MemberListEntry> {
     members
         .iter()
         .filter_map(|member| {
             let admission = member.admission.as_ref()?;
             let report = member.report.as_ref();
-            Some(Listed {
+            Some(MemberListEntry {
                 id: report.map(|report| report.id).or(admission.id).unwrap_or(MemberId(0)),
                 name: member.name.0.clone(),
                 peer_urls: vec![member.peer_url.clone()],
@@ -476,17 +476,17 @@ fn voters_to_query(members: &[Member]) -> Vec<&Member> {
 
 /// Returns the longest member list that a running member serves on its peer URL. This needs no quorum, so the
 /// list may be stale.
-async fn unconfirmed_members(clients: &Clients, members: &[Member], hosts: &[Host]) -> Vec<Listed> {
+async fn unconfirmed_members(clients: &Clients, members: &[Member], hosts: &[Host]) -> Vec<MemberListEntry> {
     let queries = members
         .iter()
-        .filter(|member| member.running() && !is_machine_silent(member, hosts))
+        .filter(|member| member.running() && !is_machine_unreachable(member, hosts))
         .filter_map(|member| clients.get(&member.name));
     let responses = join_all(queries.map(MemberClient::unconfirmed_members)).await;
     responses.into_iter().flatten().max_by_key(Vec::len).unwrap_or_default()
 }
 
 /// Returns whether nothing on a member's machine has responded in this pass, so that another call would only time out.
-fn is_machine_silent(member: &Member, hosts: &[Host]) -> bool {
+fn is_machine_unreachable(member: &Member, hosts: &[Host]) -> bool {
     let has_trouble = hosts.iter().any(|host| host.name == member.node && host.problem.is_some());
     has_trouble && !member.supervisor_responded && member.report.is_none()
 }

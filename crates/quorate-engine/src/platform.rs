@@ -21,7 +21,7 @@ use quorate_plan::{
     join::Join,
     restore::Withdrawal,
     status::{ClusterStatus, OptionalPart},
-    transport::AuthorityId,
+    transport::CaId,
     version::Minor,
 };
 
@@ -47,7 +47,7 @@ pub struct Observed {
     /// The state of the peer and client certificates.
     pub certificates: Sides<Certificates>,
     /// See [`World::user_cas`].
-    pub user_cas: BTreeSet<AuthorityId>,
+    pub user_cas: BTreeSet<CaId>,
     /// The snapshots taken before changes of the minor version.
     pub snapshots: Vec<Snapshot>,
     /// See [`World::orphaned_volumes`].
@@ -179,13 +179,13 @@ pub trait Platform {
     /// trusted at first, and there is at most one such CA.
     fn add_authority(&self, side: Side) -> impl Future<Output = Result<(), Self::Error>>;
     /// Makes a CA the signer of new certificates.
-    fn use_authority(&self, side: Side, id: &AuthorityId) -> impl Future<Output = Result<(), Self::Error>>;
+    fn use_authority(&self, side: Side, id: &CaId) -> impl Future<Output = Result<(), Self::Error>>;
     /// Returns whether an error of [`Self::use_authority`] says that etcd has rejected a certificate from that CA.
     fn rejects_authority(_error: &Self::Error) -> bool {
         false
     }
     /// Removes a CA that is not the signer.
-    fn drop_authority(&self, side: Side, id: &AuthorityId) -> impl Future<Output = Result<(), Self::Error>>;
+    fn drop_authority(&self, side: Side, id: &CaId) -> impl Future<Output = Result<(), Self::Error>>;
     /// Records whether clients are being drained from a member.
     fn drain(&self, name: &MemberName, draining: bool) -> impl Future<Output = Result<(), Self::Error>>;
     /// Stops a member and deletes it with its data. If a successor replaces the cluster, the data is moved

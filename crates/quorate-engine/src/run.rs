@@ -23,7 +23,7 @@ pub trait Driver<P: Platform> {
     const MIN_INTERVAL: Duration = Duration::ZERO;
 
     /// Waits until the next pass may start.
-    fn begin(&mut self, engine: &Engine<P>) -> impl Future<Output = Turn<Self::Guard>>;
+    fn begin(&mut self, engine: &Engine<P>) -> impl Future<Output = PassPermit<Self::Guard>>;
 
     /// Returns the delay after `failures` consecutive failed passes, or `None` to end the loop without
     /// reporting the error.
@@ -41,7 +41,7 @@ pub trait Driver<P: Platform> {
 
 /// Whether the next reconcile pass runs.
 #[derive(Debug)]
-pub enum Turn<Guard> {
+pub enum PassPermit<Guard> {
     /// The pass runs.
     Run(Guard),
     /// The pass is skipped, and counts as failed for this reason.
@@ -59,7 +59,7 @@ pub enum PassError<E> {
     /// The pass reached [`Driver::PASS_TIMEOUT`].
     #[error("the reconcile pass timed out after {} s", .0.as_secs())]
     TimedOut(Duration),
-    /// The driver returned [`Turn::Fail`].
+    /// The driver returned [`PassPermit::Fail`].
     #[error("{0}")]
     Skipped(String),
 }
@@ -91,7 +91,7 @@ impl<P: Platform> Engine<P> {
     pub(crate) async fn iterate<D: Driver<P>>(
         &mut self,
         driver: &mut D,
-        turn: Turn<D::Guard>,
+        turn: PassPermit<D::Guard>,
         start: Instant,
         retries: &mut Retries,
     ) -> ControlFlow<()> {
@@ -121,18 +121,18 @@ impl<P: Platform> Engine<P> {
     async fn run_pass<D: Driver<P>>(
         &mut self,
         driver: &mut D,
-        turn: Turn<D::Guard>,
+        turn: PassPermit<D::Guard>,
         Retries { failures, last_error }: &mut Retries,
     ) -> ControlFlow<(), Duration> {
         // Read first, so that the failure of one spec is never reported for its correction.
         let generation = self.platform.generation();
         let result = match turn {
-            Turn::Run(_guard) => match timeout(D::PASS_TIMEOUT, self.pass_with_expiry()).await {
+            PassPermit::Run(_guard) => match timeout(D::PASS_TIMEOUT, self.pass_with_expiry()).await {
                 Ok(result) => result.map_err(PassError::Platform),
                 Err(_) => Err(PassError::TimedOut(D::PASS_TIMEOUT)),
             },
-            Turn::Fail(reason) => Err(PassError::Skipped(reason)),
-            Turn::Stop => return ControlFlow::Break(()),
+            PassPermit::Fail(reason) => Err(PassError::Skipped(reason)),
+            PassPermit::Stop => return ControlFlow::Break(()),
         };
 
         let error = match result {

@@ -2,15 +2,15 @@
 
 use futures::future::join_all;
 use quorate_etcd::MemberClient;
-use quorate_plan::{ClusterId, Listed, MemberId, OldMember, Report, Scheme};
+use quorate_plan::{ClusterId, MemberId, MemberListEntry, Report, Scheme, SourceMember};
 
 /// The responses of a set of source members.
 #[derive(Default)]
 pub(super) struct Responses {
     /// One entry for each client, in the same order.
-    pub members: Vec<OldMember>,
+    pub members: Vec<SourceMember>,
     /// The member list, if any member returned it for the expected cluster.
-    pub list: Option<Vec<Listed>>,
+    pub list: Option<Vec<MemberListEntry>>,
 }
 
 /// Queries all source members concurrently.
@@ -79,13 +79,13 @@ async fn query(
     client: &MemberClient,
     cluster: ClusterId,
     learner: Option<MemberId>,
-) -> (OldMember, Option<Vec<Listed>>) {
+) -> (SourceMember, Option<Vec<MemberListEntry>>) {
     let reached = async { client.has_reached(learner?).await.ok() };
     let (report, list, reached) = tokio::join!(client.report_of_ready(), client.members(), reached);
 
     let list = list.ok().filter(|(id, _)| *id == cluster).map(|(_, list)| list);
     let report = report.ok().filter(|report| report.cluster_id == cluster);
-    let member = OldMember {
+    let member = SourceMember {
         client_url: client.endpoint().client_url.clone(),
         report: report.map(|report| Report { ready: report.ready && list.is_some(), ..report }),
         misses_learner: reached == Some(false),

@@ -9,8 +9,7 @@
 //! appears only on success, and `error` only on failure. Fields without a value are omitted.
 
 use quorate_plan::{
-    ClusterId, MemberId, Side, Step, auth::AuthChange, join::JoinPhase, transport::AuthorityId,
-    version::Minor,
+    ClusterId, MemberId, Side, Step, auth::AuthChange, join::JoinPhase, transport::CaId, version::Minor,
 };
 use tracing::field;
 
@@ -69,7 +68,7 @@ struct Subject<'s> {
     user: Option<&'s str>,
     role: Option<&'s str>,
     usage: Option<Side>,
-    ca: Option<&'s AuthorityId>,
+    ca: Option<&'s CaId>,
     revision: Option<i64>,
     version: Option<Minor>,
     phase: Option<JoinPhase>,
@@ -262,7 +261,7 @@ mod tests {
             ),
             (Step::Auth(AuthChange::Switch(true)), r#"enabled etcd authentication step="AuthEnable""#),
             (
-                Step::UseAuthority { side: Side::Peer, id: AuthorityId("ab12".into()) },
+                Step::UseAuthority { side: Side::Peer, id: CaId("ab12".into()) },
                 r#"switched signing CA step="UseAuthority" usage=peer ca=ab12"#,
             ),
             (Step::Compact { revision: 42 }, r#"compacted history step="Compact" revision=42"#),

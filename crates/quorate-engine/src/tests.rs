@@ -7,7 +7,7 @@ use quorate_api::{EtcdClusterSpec, validate};
 use quorate_etcd::{Call, Class, Credentials, Endpoint, Failure};
 use quorate_plan::{
     Admission, ClusterId, MemberConfig, MemberName, PlatformKind, Record, Side, Sides,
-    certificates::Certificates, transport::AuthorityId, version::Minor,
+    certificates::Certificates, transport::CaId, version::Minor,
 };
 
 use super::*;
@@ -106,8 +106,8 @@ impl Platform for EmptyPlatform {
         recreate(&MemberName, &MemberConfig);
         snapshot(&MemberName, Minor);
         add_authority(Side);
-        use_authority(Side, &AuthorityId);
-        drop_authority(Side, &AuthorityId);
+        use_authority(Side, &CaId);
+        drop_authority(Side, &CaId);
         drain(&MemberName, bool);
         discard(&MemberName);
         record_formed(ClusterId);

@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use jiff::Timestamp;
 use quorate_plan::{
-    Change, Member, MemberName, ProblemKind, Review, Ruling, Side, Sides, Step, Trial, TrialError, World,
-    apply_rules, review, transport::AuthorityId,
+    Change, Member, MemberName, ProblemKind, Review, RuleDecision, Side, Sides, Step, Trial, TrialError,
+    World, apply_rules, review, transport::CaId,
 };
 use tokio::time::{Instant, timeout};
 
@@ -32,7 +32,7 @@ pub(super) struct Trials {
 /// The last failed attempt to switch to a new CA.
 struct FailedSwitch {
     at: Instant,
-    id: AuthorityId,
+    id: CaId,
     error: String,
     /// How many attempts in a row etcd has rejected. One is no proof, because a member that stops also closes its
     /// connections.
@@ -88,7 +88,7 @@ impl Trials {
         &mut self,
         world: &mut World,
         platform: &impl Platform,
-    ) -> Option<(Timestamp, Ruling)> {
+    ) -> Option<(Timestamp, RuleDecision)> {
         self.report_switches(world);
         self.recent.retain(|recent| {
             let member = find_member(world, &recent.trial.member);

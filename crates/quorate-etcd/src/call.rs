@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 /// How long to wait for a peer that is expected to respond. TCP needs 3 s to replace two lost SYN packets, and the handshakes
 /// and the request take three round trips, or 0.9 s between continents.
-pub const PATIENCE: Duration = Duration::from_secs(4);
+pub const SLOW_PEER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A call to one member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -7,10 +7,10 @@ use std::{
 };
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, DowngradeOptions, MemberAddOptions, ResponseHeader};
-use quorate_plan::{ClusterId, Listed, MemberId, Report, version::Minor};
+use quorate_plan::{ClusterId, MemberId, MemberListEntry, Report, version::Minor};
 use tokio::sync::OnceCell;
 
-use super::{Call, Class, Failure, PATIENCE, connection::Connection, http::Http, login::LoginError};
+use super::{Call, Class, Failure, SLOW_PEER_TIMEOUT, connection::Connection, http::Http, login::LoginError};
 
 /// The URLs of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -202,13 +202,13 @@ impl MemberClient {
     ///
     /// # Errors
     /// Fails if the call fails. It needs a quorum.
-    pub async fn members(&self) -> Result<(ClusterId, Vec<Listed>)> {
+    pub async fn members(&self) -> Result<(ClusterId, Vec<MemberListEntry>)> {
         let response = self
             .grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await)
             .await?;
         let (cluster_id, ..) = self.identity(Call::Members, response.header())?;
 
-        let members = response.members().iter().map(|member| Listed {
+        let members = response.members().iter().map(|member| MemberListEntry {
             id: MemberId(member.id()),
             name: member.name().to_owned(),
             peer_urls: member.peer_urls().to_vec(),
@@ -405,10 +405,10 @@ impl MemberClient {
         )
     }
 
-    /// Returns a client on the same connection that waits at least [`PATIENCE`] for each response. It is for commands, and for
+    /// Returns a client on the same connection that waits at least [`SLOW_PEER_TIMEOUT`] for each response. It is for commands, and for
     /// members that have responded so far.
     pub fn with_long_deadlines(self) -> Self {
-        Self { min_deadline: PATIENCE, ..self }
+        Self { min_deadline: SLOW_PEER_TIMEOUT, ..self }
     }
 }
 

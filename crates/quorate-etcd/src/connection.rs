@@ -22,12 +22,12 @@ use tonic::body::Body;
 use tower::{BoxError, Service, ServiceExt, util::BoxCloneSyncService};
 
 use super::{
-    call::PATIENCE,
+    call::SLOW_PEER_TIMEOUT,
     credentials::{Credentials, speaking_h2},
     login::{Login, LoginError},
 };
 
-/// The TCP connect timeout. It outlasts two lost SYN packets, and is shorter than [`crate::PATIENCE`] and the deadline of a
+/// The TCP connect timeout. It outlasts two lost SYN packets, and is shorter than [`crate::SLOW_PEER_TIMEOUT`] and the deadline of a
 /// membership change, so that such a call to a host that is down fails as "not sent" rather than as "no response".
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
 
@@ -37,7 +37,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long sent data may stay unacknowledged before the connection is closed. Without this limit, a
 /// connection to a vanished host would last 15 minutes, even if the member is already running elsewhere.
-/// It exceeds [`crate::PATIENCE`], so that no call is cut short.
+/// It exceeds [`crate::SLOW_PEER_TIMEOUT`], so that no call is cut short.
 const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of bytes that [`Connection::coalescing`] gathers.
@@ -177,7 +177,7 @@ pub fn secured(
 /// other outcome, including a timeout.
 pub async fn handshake_alert(url: &str, config: Arc<ClientConfig>) -> Option<AlertDescription> {
     let handshake = secured(config, None).call(url.parse().ok()?);
-    let error = tokio::time::timeout(PATIENCE, handshake).await.ok()?.err()?;
+    let error = tokio::time::timeout(SLOW_PEER_TIMEOUT, handshake).await.ok()?.err()?;
 
     // `source` would skip the error that an I/O error wraps.
     let mut cause = &*error;

@@ -33,7 +33,7 @@ pub struct Credentials {
 pub enum CredentialsError {
     /// The CA bundle is malformed or has no usable certificate.
     #[error("invalid CA bundle: {0}")]
-    Authorities(String),
+    InvalidCas(String),
     /// The certificate is malformed.
     #[error("invalid certificate: {0}")]
     Certificate(String),
@@ -123,10 +123,10 @@ pub fn config(
     key_pair: Option<(&str, &SecretKey)>,
 ) -> Result<ClientConfig, CredentialsError> {
     let mut roots = RootCertStore::empty();
-    let cas = certificates(authorities).map_err(CredentialsError::Authorities)?;
+    let cas = certificates(authorities).map_err(CredentialsError::InvalidCas)?;
     let (added, _ignored) = roots.add_parsable_certificates(cas);
     if added == 0 {
-        return Err(CredentialsError::Authorities("no CA certificate found".into()));
+        return Err(CredentialsError::InvalidCas("no CA certificate found".into()));
     }
 
     let builder = builder()?.with_root_certificates(roots);
@@ -184,14 +184,14 @@ mod tests {
     use std::time::Duration;
 
     use jiff::Timestamp;
-    use quorate_pki::{Authority, Request};
+    use quorate_pki::{Ca, Request};
 
     use super::*;
 
     #[test]
     fn invalid_credentials_are_reported_without_the_key() {
         let year = Duration::from_secs(365 * 24 * 3600);
-        let authority = Authority::generate("demo", Timestamp::now(), year).unwrap();
+        let authority = Ca::generate("demo", Timestamp::now(), year).unwrap();
         let request = Request { common_name: "client".into(), names: Vec::new() };
         let issued = authority.issue(&request, Timestamp::now(), year).unwrap();
         let good = authority.certificate();
@@ -208,7 +208,7 @@ mod tests {
         assert!(shown(&["10.0.0.1"]).is_bound() && !shown(&[]).is_bound() && !credentials.is_bound());
         assert_eq!(Credentials::default().user(), None);
         let error = |error: Result<ClientConfig, _>| format!("{:?}", error.unwrap_err());
-        assert!(error(config("", None)).starts_with("Authorities"));
+        assert!(error(config("", None)).starts_with("InvalidCas"));
         assert_eq!(error(config(good, Some((&issued.certificate, &SecretKey::new("garbage"))))), "Key");
         let other = error(config(good, Some((&issued.certificate, authority.key()))));
         assert!(other.starts_with("Unusable") && !other.contains("BEGIN"), "{other}");

@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use quorate_pki::{Authorities, Certificate, PkiError, Request, SecretKey};
-use quorate_plan::{OPERATOR, Sides, certificates::renewal, transport::AuthorityId};
+use quorate_pki::{CaSet, Certificate, PkiError, Request, SecretKey};
+use quorate_plan::{OPERATOR, Sides, certificates::renewal, transport::CaId};
 use rustls::{ClientConfig, pki_types::ServerName};
 
 use super::credentials::{Credentials, CredentialsError, config as tls_config};
@@ -49,7 +49,7 @@ pub enum OperatorIdentity {
     #[default]
     Nothing,
     /// A certificate is issued by the signing CA of this set.
-    Signed(Box<Authorities>),
+    Signed(Box<CaSet>),
     /// A stored certificate is used, because no CA is available to sign.
     Kept(Identity),
 }
@@ -78,7 +78,7 @@ impl Cached {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Source {
     /// The signing CA and the trusted CAs.
-    Signed(AuthorityId, Vec<AuthorityId>),
+    Signed(CaId, Vec<CaId>),
     /// The stored certificate.
     Stored(Identity),
 }

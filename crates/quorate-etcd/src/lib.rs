@@ -34,7 +34,7 @@ mod replay;
 pub mod snapshot;
 mod stream;
 
-pub use call::{Call, PATIENCE};
+pub use call::{Call, SLOW_PEER_TIMEOUT};
 pub use causes::chain;
 pub use class::{Class, RawError, classify};
 pub use client::{Endpoint, MemberClient, Observer};

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use quorate_pki::Password;
 use quorate_plan::auth::ADMIN;
 
-use super::{PATIENCE, class::strip_component};
+use super::{SLOW_PEER_TIMEOUT, class::strip_component};
 
 /// The back-off after etcd rejects the password.
 const BACKOFF: Duration = Duration::from_secs(3);
@@ -103,7 +103,7 @@ impl Login {
 
         for password in std::iter::once(self.password()).chain(&self.0.former) {
             let request = auth.authenticate(self.user().to_owned(), password.reveal().to_owned());
-            match tokio::time::timeout(PATIENCE, request).await {
+            match tokio::time::timeout(SLOW_PEER_TIMEOUT, request).await {
                 Ok(Ok(response)) => {
                     let mut token = HeaderValue::from_str(response.token()).ok();
                     if let Some(token) = &mut token {
@@ -120,7 +120,7 @@ impl Login {
                 Err(_) => {
                     return Err(LoginError::Undecided(format!(
                         "no response within {} s",
-                        PATIENCE.as_secs()
+                        SLOW_PEER_TIMEOUT.as_secs()
                     )));
                 }
             }

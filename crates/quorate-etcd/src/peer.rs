@@ -1,6 +1,6 @@
 //! The member list at `/members` of a peer URL. It needs no quorum and no etcd user, and may be stale.
 
-use quorate_plan::{Listed, MemberId};
+use quorate_plan::{MemberId, MemberListEntry};
 use serde::Deserialize;
 
 /// An entry of the member list that a peer URL serves.
@@ -33,7 +33,7 @@ impl PeerMember {
     }
 }
 
-impl From<PeerMember> for Listed {
+impl From<PeerMember> for MemberListEntry {
     fn from(member: PeerMember) -> Self {
         Self {
             id: MemberId(member.id),

@@ -2,7 +2,7 @@
 //! and those to the peer and metrics URLs also work while the client URL does not respond.
 
 use etcd_client::Txn;
-use quorate_plan::{ClusterId, Listed, MemberId, Report, Side, maintenance::Syncs, version::Minor};
+use quorate_plan::{ClusterId, MemberId, MemberListEntry, Report, Side, maintenance::Syncs, version::Minor};
 
 use super::{
     Call, Class, Endpoint, Failure, MemberClient, client::Result, http::Reply, metrics::Metrics,
@@ -17,7 +17,7 @@ impl MemberClient {
     ///
     /// # Errors
     /// Fails if the peer URL does not return a member list.
-    pub async fn unconfirmed_members(&self) -> Result<Vec<Listed>> {
+    pub async fn unconfirmed_members(&self) -> Result<Vec<MemberListEntry>> {
         self.get(
             Call::UnconfirmedMembers,
             Side::Peer,
@@ -265,10 +265,10 @@ fn require_ok(reply: &Reply) -> std::result::Result<(), String> {
     }
 }
 
-fn parse_members(reply: &Reply) -> std::result::Result<Vec<Listed>, String> {
+fn parse_members(reply: &Reply) -> std::result::Result<Vec<MemberListEntry>, String> {
     require_ok(reply)?;
     let list = PeerMember::list(&reply.body).map_err(|error| error.to_string())?;
-    Ok(list.into_iter().map(Listed::from).collect())
+    Ok(list.into_iter().map(MemberListEntry::from).collect())
 }
 
 fn parse_cluster_version(reply: &Reply) -> std::result::Result<Minor, String> {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 use jiff::Timestamp;
 use quorate_api::{JoinSecret, JoinSpec, manifest::hosts::HostSettings};
 use quorate_etcd::{Credentials, Login, tls_config};
-use quorate_pki::{Authorities, Password, Request, SecretKey};
+use quorate_pki::{CaSet, Password, Request, SecretKey};
 use quorate_plan::{OPERATOR, Side, auth::ROOT};
 use quorate_util::files;
 use rustls::ClientConfig;
@@ -125,7 +125,7 @@ impl Access {
             )));
         };
 
-        Authorities::taken_over(pem, &SecretKey::new(secret))
+        CaSet::taken_over(pem, &SecretKey::new(secret))
             .map_err(|error| JoinError(format!("{certificate}, {key}: {error}")))
     }
 
@@ -140,7 +140,7 @@ impl Access {
     }
 
     fn issue_tls_config(&self, side: Side) -> Option<Arc<ClientConfig>> {
-        let authorities = Authorities::from_entries(&self.authorities(side).ok()?);
+        let authorities = CaSet::from_entries(&self.authorities(side).ok()?);
         let request = Request { common_name: OPERATOR.to_owned(), names: Vec::new() };
         let leaf = authorities
             .issuer()?

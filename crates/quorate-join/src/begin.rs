@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use quorate_api::{EtcdClusterSpec, Tls};
 use quorate_etcd::{MemberClient, http::Http};
-use quorate_pki::{Authorities, Entries, Password};
+use quorate_pki::{CaSet, Entries, Password};
 use quorate_plan::{
     EtcdVersion, Side,
     auth::{ADMIN, AuthChange, ROOT},
@@ -80,7 +80,7 @@ impl Joiner<'_> {
             .collect();
         let trusted_cas = authorities
             .values()
-            .flat_map(|files| Authorities::from_entries(files).observed().trusted())
+            .flat_map(|files| CaSet::from_entries(files).observed().trusted())
             .collect();
         let join = Join {
             cluster_id: source.cluster_id,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use futures::future::join_all;
 use quorate_etcd::{Credentials, Endpoint, MemberClient, http::Http};
 use quorate_plan::{
-    ClusterId, EtcdVersion, Listed, MemberId, Report, Scheme, Side, Sides,
+    ClusterId, EtcdVersion, MemberId, MemberListEntry, Report, Scheme, Side, Sides,
     auth::AuthStore,
     join::{CLAIM_KEY, LEADER},
 };
@@ -38,7 +38,7 @@ pub struct Inspection {
 #[derive(Debug)]
 pub struct Inspected {
     /// The entry in etcd's member list.
-    pub listed: Listed,
+    pub listed: MemberListEntry,
     /// A client for the URL at which the member responded, and its status. `None` if it is unreachable.
     pub answer: Option<(MemberClient, Report)>,
 }
@@ -169,7 +169,7 @@ async fn find_members(
 /// Finds a client URL that reaches only this member. Helm charts often advertise a shared Service URL as
 /// well.
 async fn find_member(
-    listed: Listed,
+    listed: MemberListEntry,
     advertised: &[(MemberId, String)],
     responses: &[(MemberClient, Report)],
     scheme: Scheme,
@@ -193,7 +193,7 @@ async fn find_member(
 fn obstacles(members: &[Inspected]) -> Vec<String> {
     let mut obstacles = Vec::new();
     let mut minors = BTreeSet::new();
-    for Inspected { listed: Listed { id, name, learner, .. }, answer: response } in members {
+    for Inspected { listed: MemberListEntry { id, name, learner, .. }, answer: response } in members {
         let mut add = |problem: String| obstacles.push(format!("member {name:?} {problem}"));
         let Some((_, report)) = response else {
             add(format!(

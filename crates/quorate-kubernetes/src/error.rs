@@ -7,7 +7,7 @@ use quorate_api::{Amount, Quantity};
 use quorate_etcd::{IdentityError, http::HttpError};
 use quorate_join::JoinError;
 use quorate_pki::PkiError;
-use quorate_plan::{MemberName, ProblemKind, Side, transport::AuthorityId};
+use quorate_plan::{MemberName, ProblemKind, Side, transport::CaId};
 
 /// An error from an operation on the Kubernetes platform.
 #[derive(Debug, thiserror::Error)]
@@ -354,13 +354,13 @@ pub enum LeafError {
     #[error(
         "the certificate of {side} CA {id} is missing; restore the Secret of the {side} CA from a backup copy"
     )]
-    Unknown { side: Side, id: AuthorityId },
+    Unknown { side: Side, id: CaId },
     /// Some members do not trust the certificate's issuer yet and would reject the certificate.
     #[error("cannot use a {side} certificate signed by CA {id} until every member trusts that CA")]
     NotTrusted {
         side: Side,
         /// The CA that signed the certificate.
-        id: AuthorityId,
+        id: CaId,
     },
     /// Generating or parsing a key or certificate failed.
     #[error(transparent)]

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate_plan::{Contents, Listed, version::Minor};
+use quorate_plan::{Contents, MemberListEntry, version::Minor};
 use quorate_util::files::{self, FileError};
 use rustix::fs::{Access, access};
 
@@ -99,7 +99,7 @@ pub fn database_size(data: &Path) -> Option<i64> {
 }
 
 /// Returns the member list of the most recent among the databases of stopped members, or an empty list if it is unknown.
-pub async fn newest_member_list(data_dirs: &[PathBuf]) -> Vec<Listed> {
+pub async fn newest_member_list(data_dirs: &[PathBuf]) -> Vec<MemberListEntry> {
     let mut newest_index = 0;
     let mut newest_list = Vec::new();
 
@@ -115,7 +115,7 @@ pub async fn newest_member_list(data_dirs: &[PathBuf]) -> Vec<Listed> {
             && let Ok(members) = quorate_backup::stored_members(&database).await
         {
             newest_index = index;
-            newest_list = members.into_iter().map(Listed::from).collect();
+            newest_list = members.into_iter().map(MemberListEntry::from).collect();
         }
     }
 

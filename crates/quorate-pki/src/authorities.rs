@@ -9,10 +9,10 @@ use jiff::Timestamp;
 use quorate_plan::{
     Policy, Side,
     certificates::{self, Certificates},
-    transport::AuthorityId,
+    transport::CaId,
 };
 
-use super::{Authority, Certificate, PkiError, SecretKey, blocks};
+use super::{Ca, Certificate, PkiError, SecretKey, blocks};
 
 /// The entry that holds the ID of the signing CA.
 const ISSUER: &str = "issuer";
@@ -25,16 +25,16 @@ pub type Entries = BTreeMap<String, Option<String>>;
 
 /// The peer CAs or the client CAs of a cluster.
 #[derive(Debug, Default)]
-pub struct Authorities {
+pub struct CaSet {
     /// The trusted CAs, oldest first, each parsed and as PEM.
     trusted: Vec<(Certificate, String)>,
     /// The signing CA.
-    issuer: Option<Authority>,
+    issuer: Option<Ca>,
     /// A message that describes why the stored CAs are incomplete or unusable.
     problem: Option<String>,
 }
 
-impl Authorities {
+impl CaSet {
     /// Parses the stored entries. An unusable entry is recorded as a problem instead of returning an error,
     /// because running members do not depend on these entries.
     pub fn from_entries(entries: &BTreeMap<String, String>) -> Self {
@@ -74,7 +74,7 @@ impl Authorities {
     }
 
     /// Creates a set of externally managed CAs. `issuer` is set only if Quorate signs certificates with one.
-    pub(super) fn external(trusted: Vec<(Certificate, String)>, issuer: Option<Authority>) -> Self {
+    pub(super) fn external(trusted: Vec<(Certificate, String)>, issuer: Option<Ca>) -> Self {
         let mut authorities = Self { trusted, issuer, problem: None };
         authorities.trusted.sort_by_key(|(facts, _)| (facts.since, facts.id.clone()));
         authorities.trusted.dedup_by(|(a, _), (b, _)| a.id == b.id);
@@ -109,7 +109,7 @@ impl Authorities {
     }
 
     /// Loads the CA that the `issuer` entry names, or else the oldest CA.
-    fn load_issuer(&self, entries: &BTreeMap<String, String>) -> Result<Authority, String> {
+    fn load_issuer(&self, entries: &BTreeMap<String, String>) -> Result<Ca, String> {
         if let Some(id) = entries.get(ISSUER) {
             return self.load(entries, id.trim());
         }
@@ -119,7 +119,7 @@ impl Authorities {
     }
 
     /// Returns the newest CA, unless it signs already.
-    fn next_issuer(&self) -> Option<&AuthorityId> {
+    fn next_issuer(&self) -> Option<&CaId> {
         let (newest, _) = self.trusted.last()?;
         if self.is_issuer(&newest.id) {
             return None;
@@ -127,17 +127,17 @@ impl Authorities {
         Some(&newest.id)
     }
 
-    fn is_issuer(&self, id: &AuthorityId) -> bool {
+    fn is_issuer(&self, id: &CaId) -> bool {
         self.issuer.as_ref().is_some_and(|issuer| issuer.id() == id)
     }
 
-    fn load(&self, entries: &BTreeMap<String, String>, id: &str) -> Result<Authority, String> {
+    fn load(&self, entries: &BTreeMap<String, String>, id: &str) -> Result<Ca, String> {
         let known = self.trusted.iter().find(|(facts, _)| facts.id.0 == id);
         let (_, pem) = known.ok_or_else(|| format!("{} is missing", certificate(id)))?;
 
         let name = key(id);
         let text = entries.get(&name).ok_or_else(|| format!("{name} is missing"))?;
-        Authority::load(pem, SecretKey::new(text.as_str())).map_err(|error| format!("{name}: {error}"))
+        Ca::load(pem, SecretKey::new(text.as_str())).map_err(|error| format!("{name}: {error}"))
     }
 
     fn problem_message(&self, cause: &str) -> String {
@@ -149,7 +149,7 @@ impl Authorities {
     }
 
     /// Returns the signing CA, or `None` if no CA can sign.
-    pub fn issuer(&self) -> Option<&Authority> {
+    pub fn issuer(&self) -> Option<&Ca> {
         self.issuer.as_ref()
     }
 
@@ -167,7 +167,7 @@ impl Authorities {
     }
 
     /// Returns the PEM certificate of the trusted CA with the given ID.
-    pub fn certificate(&self, id: &AuthorityId) -> Option<&str> {
+    pub fn certificate(&self, id: &CaId) -> Option<&str> {
         self.trusted
             .iter()
             .find(|(facts, _)| facts.id == *id)
@@ -182,11 +182,7 @@ impl Authorities {
     /// Returns the observed state for the planner. The caller adds the certificates that members use.
     pub fn observed(&self) -> Certificates {
         Certificates {
-            authorities: self
-                .trusted
-                .iter()
-                .map(|(facts, _)| certificates::Authority::from(facts))
-                .collect(),
+            authorities: self.trusted.iter().map(|(facts, _)| certificates::Ca::from(facts)).collect(),
             issuer: self.issuer.as_ref().map(|issuer| issuer.id().clone()),
             leaf_certificates: Vec::new(),
             problem: self.problem.clone(),
@@ -204,7 +200,7 @@ impl Authorities {
             return Ok(Entries::new());
         }
 
-        let generated = Authority::generate(name, now, lifetime)?;
+        let generated = Ca::generate(name, now, lifetime)?;
         let id = &generated.id().0;
         // Always store the issuer: earlier releases omit the entry, and then the oldest CA signs implicitly.
         let issuer_id = self.issuer.as_ref().map_or(id, |issuer| &issuer.id().0);
@@ -227,7 +223,7 @@ impl Authorities {
         let mut issuer = Err(PkiError::Mismatch);
         for block in blocks(pem) {
             if issuer.is_err() {
-                issuer = Authority::load(&block, secret.clone());
+                issuer = Ca::load(&block, secret.clone());
             }
             let id = Certificate::read(&block)?.id;
             entries.insert(certificate(&id.0), block);
@@ -243,12 +239,12 @@ impl Authorities {
     }
 
     /// Returns the change that makes the given CA the signing CA.
-    pub fn appointing(id: &AuthorityId) -> Entries {
+    pub fn appointing(id: &CaId) -> Entries {
         Entries::from([(ISSUER.to_owned(), Some(id.0.clone()))])
     }
 
     /// Returns the changes that delete the certificate and the key of the given CA.
-    pub fn without(id: &AuthorityId) -> Entries {
+    pub fn without(id: &CaId) -> Entries {
         Entries::from([(certificate(&id.0), None), (key(&id.0), None)])
     }
 }
@@ -259,7 +255,7 @@ impl Authorities {
 /// # Errors
 /// Returns an error if the key or the certificate cannot be generated.
 pub fn create_authority(
-    existing: &Authorities,
+    existing: &CaSet,
     cluster: &str,
     side: Side,
     policy: &Policy,
@@ -281,21 +277,21 @@ mod tests {
     use super::*;
     use crate::samples::{YEAR, now};
 
-    fn applied(stored: &mut BTreeMap<String, String>, changes: Entries) -> Authorities {
+    fn applied(stored: &mut BTreeMap<String, String>, changes: Entries) -> CaSet {
         for (name, value) in changes {
             match value {
                 Some(value) => stored.insert(name, value),
                 None => stored.remove(&name),
             };
         }
-        Authorities::from_entries(stored)
+        CaSet::from_entries(stored)
     }
 
     #[test]
     fn a_cluster_gets_one_new_ca_at_a_time() {
         let policy = Policy { ca_lifetime: YEAR, ..Policy::default() };
         let mut stored = BTreeMap::new();
-        let mut known = Authorities::default();
+        let mut known = CaSet::default();
 
         for (case, trusted, newest_signs) in
             [("the first CA", 1, true), ("a rotation begins", 2, false), ("the step is repeated", 2, false)]
@@ -314,7 +310,7 @@ mod tests {
     #[test]
     fn a_new_ca_replaces_the_old_one() {
         let mut stored = BTreeMap::new();
-        let first = Authorities::default().with_another("demo", now(), YEAR).unwrap();
+        let first = CaSet::default().with_another("demo", now(), YEAR).unwrap();
         let known = applied(&mut stored, first);
         let old = known.issuer().unwrap().id().clone();
         let later = now() + Duration::from_secs(60);
@@ -323,10 +319,10 @@ mod tests {
         assert!(known.with_another("demo", later, YEAR).unwrap().is_empty(), "one at a time");
         let new = known.observed().authorities.last().unwrap().id.clone();
         assert_ne!(new, old);
-        let known = applied(&mut stored, Authorities::appointing(&new));
+        let known = applied(&mut stored, CaSet::appointing(&new));
         assert_eq!(known.issuer().unwrap().id(), &new);
         assert!(known.certificate(&old).is_some());
-        let known = applied(&mut stored, Authorities::without(&old));
+        let known = applied(&mut stored, CaSet::without(&old));
         assert_eq!((known.certificates().len(), known.certificate(&old)), (1, None));
         assert_eq!(known.observed().problem, None);
         assert_eq!(stored.len(), 4);
@@ -336,11 +332,11 @@ mod tests {
     fn ca_order_survives_a_clock_that_was_set_back() {
         for (back, has_markers) in [(1, true), (1, false), (30, true), (30, false)] {
             let mut stored = BTreeMap::new();
-            applied(&mut stored, Authorities::default().with_another("demo", now(), YEAR).unwrap());
+            applied(&mut stored, CaSet::default().with_another("demo", now(), YEAR).unwrap());
             if !has_markers {
                 stored.retain(|name, _| !matches!(name.as_str(), ISSUER | NEWEST));
             }
-            let known = Authorities::from_entries(&stored);
+            let known = CaSet::from_entries(&stored);
             let old = known.issuer().unwrap().id().clone();
             let earlier = now() - Duration::from_secs(back * 3600);
             let known = applied(&mut stored, known.with_another("demo", earlier, YEAR).unwrap());
@@ -353,7 +349,7 @@ mod tests {
     #[test]
     fn lost_entries_are_reported_without_leaking_keys() {
         let mut stored = BTreeMap::new();
-        let known = applied(&mut stored, Authorities::default().with_another("demo", now(), YEAR).unwrap());
+        let known = applied(&mut stored, CaSet::default().with_another("demo", now(), YEAR).unwrap());
         let id = known.issuer().unwrap().id().clone();
         for (name, value, expected) in [
             (key(&id.0), None, "is missing"),
@@ -369,13 +365,13 @@ mod tests {
             assert!(!problem.contains("PRIVATE KEY"), "{problem}");
             assert_eq!(observed.issuer, None);
         }
-        assert!(Authorities::from_entries(&BTreeMap::new()).observed().problem.is_some());
+        assert!(CaSet::from_entries(&BTreeMap::new()).observed().problem.is_some());
     }
 
     #[test]
     fn a_new_ca_that_cannot_sign_blocks_the_rotation() {
         let mut stored = BTreeMap::new();
-        let known = applied(&mut stored, Authorities::default().with_another("demo", now(), YEAR).unwrap());
+        let known = applied(&mut stored, CaSet::default().with_another("demo", now(), YEAR).unwrap());
         let old = known.issuer().unwrap().id().clone();
         let known = applied(&mut stored, known.with_another("demo", now(), YEAR).unwrap());
         let next = known.observed().authorities.last().unwrap().id.clone();

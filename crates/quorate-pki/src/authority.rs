@@ -3,7 +3,7 @@
 use std::{net::IpAddr, time::Duration};
 
 use jiff::Timestamp;
-use quorate_plan::{certificates::BACKDATED, transport::AuthorityId};
+use quorate_plan::{certificates::BACKDATED, transport::CaId};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, date_time_ymd,
@@ -13,7 +13,7 @@ use super::{Certificate, PkiError, SecretKey, issuer::sign, signer::Signer};
 
 /// A certificate authority with its key.
 #[derive(Debug)]
-pub struct Authority {
+pub struct Ca {
     certificate: String,
     key: SecretKey,
     facts: Certificate,
@@ -37,7 +37,7 @@ pub struct Issued {
     pub key: SecretKey,
 }
 
-impl Authority {
+impl Ca {
     /// Generates a self-signed CA.
     ///
     /// # Errors
@@ -75,7 +75,7 @@ impl Authority {
     }
 
     /// Returns the ID of the CA, which is derived from its certificate.
-    pub fn id(&self) -> &AuthorityId {
+    pub fn id(&self) -> &CaId {
         &self.facts.id
     }
 
@@ -168,8 +168,8 @@ mod tests {
     use super::*;
     use crate::samples::{YEAR, now};
 
-    fn authority() -> Authority {
-        Authority::generate("demo peers", now(), 10 * YEAR).unwrap()
+    fn authority() -> Ca {
+        Ca::generate("demo peers", now(), 10 * YEAR).unwrap()
     }
 
     #[test]
@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn a_ca_loads_from_its_pem() {
         let authority = authority();
-        let again = Authority::load(authority.certificate(), authority.key().clone()).unwrap();
+        let again = Ca::load(authority.certificate(), authority.key().clone()).unwrap();
         assert_eq!(again.id(), authority.id());
         let request = Request { common_name: "client".into(), names: Vec::new() };
         let issued = again.issue(&request, now(), YEAR).unwrap();
@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn no_certificate_outlives_its_ca() {
-        let short = Authority::generate("demo", now(), YEAR / 2).unwrap();
+        let short = Ca::generate("demo", now(), YEAR / 2).unwrap();
         let request = Request { common_name: "client".into(), names: Vec::new() };
         let facts = Certificate::read(&short.issue(&request, now(), YEAR).unwrap().certificate).unwrap();
         assert_eq!(facts.until, short.facts().until);
@@ -222,9 +222,8 @@ mod tests {
         let one = authority();
         let request = Request { common_name: "client".into(), names: Vec::new() };
         let leaf = one.issue(&request, now(), YEAR).unwrap();
-        let message = |certificate: &str, key: &SecretKey| {
-            Authority::load(certificate, key.clone()).unwrap_err().to_string()
-        };
+        let message =
+            |certificate: &str, key: &SecretKey| Ca::load(certificate, key.clone()).unwrap_err().to_string();
         assert!(message(&leaf.certificate, &leaf.key).contains("basic constraints"));
         assert!(message(one.certificate(), &leaf.key).contains("does not match"));
         assert!(

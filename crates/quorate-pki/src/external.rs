@@ -7,8 +7,7 @@ use jiff::Timestamp;
 use quorate_plan::certificates::{LeafFacts, StoredCertificate};
 
 use super::{
-    Authorities, Authority, Certificate, Issued, PkiError, SecretKey, first_expiring_ca, read,
-    stored_certificate,
+    Ca, CaSet, Certificate, Issued, PkiError, SecretKey, first_expiring_ca, read, stored_certificate,
 };
 
 /// The parsed content of an externally managed TLS Secret.
@@ -16,7 +15,7 @@ use super::{
 pub struct ExternalCertificate {
     /// The trusted CAs and any problem with the Secret. Includes a signing CA if `tls.crt` is a CA
     /// certificate.
-    pub authorities: Authorities,
+    pub authorities: CaSet,
     /// `tls.crt` and `tls.key`, if they are a usable end-entity certificate and its key.
     pub leaf: Option<(LeafFacts, Issued)>,
 }
@@ -40,7 +39,7 @@ impl ExternalCertificate {
                 Vec::new()
             }
         };
-        // The same order as in `Authorities`, in case two CAs share a key.
+        // The same order as in `CaSet`, in case two CAs share a key.
         trusted.sort_by_key(|(facts, _)| (facts.since, facts.id.clone()));
 
         let mut issuer = None;
@@ -64,7 +63,7 @@ impl ExternalCertificate {
         let problem = problems.first().map(|cause| {
             format!("{cause}; fix the Secret. Until then, members keep their current certificates")
         });
-        let authorities = Authorities::external(trusted, issuer).with_problem(problem);
+        let authorities = CaSet::external(trusted, issuer).with_problem(problem);
         Self { authorities, leaf }
     }
 
@@ -123,9 +122,9 @@ fn blocks(pem: &str) -> Result<Vec<(Certificate, String)>, PkiError> {
 }
 
 /// Loads `tls.crt` and `tls.key` as a signing CA.
-fn load_issuer(pair: &Issued, now: Timestamp) -> Result<Authority, String> {
+fn load_issuer(pair: &Issued, now: Timestamp) -> Result<Ca, String> {
     let authority =
-        Authority::load(&pair.certificate, pair.key.clone()).map_err(|error| format!("tls.key: {error}"))?;
+        Ca::load(&pair.certificate, pair.key.clone()).map_err(|error| format!("tls.key: {error}"))?;
     check_validity(authority.facts().since, authority.facts().until, now)?;
     Ok(authority)
 }
@@ -178,11 +177,11 @@ mod tests {
         samples::{YEAR, now},
     };
 
-    fn authority(name: &str) -> Authority {
-        Authority::generate(name, now(), YEAR).unwrap()
+    fn authority(name: &str) -> Ca {
+        Ca::generate(name, now(), YEAR).unwrap()
     }
 
-    fn leaf(authority: &Authority) -> Issued {
+    fn leaf(authority: &Ca) -> Issued {
         let names = ["*.demo-peers.ns.svc.cluster.local", "127.0.0.1"].map(str::to_owned).to_vec();
         authority
             .issue(&Request { common_name: "demo".into(), names }, now(), YEAR)
@@ -236,7 +235,7 @@ mod tests {
             now(),
         );
         assert_eq!(external.authorities.observed().problem, None);
-        assert_eq!(external.authorities.issuer().map(Authority::id), Some(own.id()));
+        assert_eq!(external.authorities.issuer().map(Ca::id), Some(own.id()));
         assert_eq!((external.authorities.certificates().len(), external.leaf.is_some()), (2, false));
         let alone = ExternalCertificate::from_entries(
             &entries(own.certificate(), own.certificate(), own.key()),

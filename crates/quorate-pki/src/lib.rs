@@ -29,8 +29,8 @@ mod stored_certificate;
 mod user;
 mod verify;
 
-pub use authorities::{Authorities, Entries, create_authority};
-pub use authority::{Authority, Issued, Request};
+pub use authorities::{CaSet, Entries, create_authority};
+pub use authority::{Ca, Issued, Request};
 pub use external::ExternalCertificate;
 pub use password::Password;
 pub use read::{Certificate, blocks, bundle};

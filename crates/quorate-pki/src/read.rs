@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use jiff::Timestamp;
-use quorate_plan::transport::AuthorityId;
+use quorate_plan::transport::CaId;
 use ring::digest;
 use rustls::{
     crypto::ring::sign::any_supported_type,
@@ -25,7 +25,7 @@ const ID_LENGTH: usize = 6;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Certificate {
     /// A prefix of the certificate's SHA-256 hash, which serves as the ID of a CA.
-    pub id: AuthorityId,
+    pub id: CaId,
     /// The common name, or an empty string if there is none.
     pub common_name: String,
     /// The subject alternative names: DNS names in lowercase, and IP addresses.
@@ -168,7 +168,7 @@ fn from_x509(parsed: &X509Certificate<'_>, der: &[u8]) -> Result<Certificate, Pk
     let common_name = parsed.subject().iter_common_name().find_map(|name| name.as_str().ok());
 
     Ok(Certificate {
-        id: AuthorityId(hex(hash.as_ref().get(..ID_LENGTH).unwrap_or_default())),
+        id: CaId(hex(hash.as_ref().get(..ID_LENGTH).unwrap_or_default())),
         common_name: common_name.unwrap_or_default().to_owned(),
         names: names.unwrap_or_default(),
         since: timestamp(parsed.validity().not_before.timestamp())?,
@@ -211,10 +211,10 @@ mod tests {
     #[test]
     fn without_key_identifiers_the_signature_tells_cas_of_one_name_apart() {
         use crate::{
-            Authority, Request,
+            Ca, Request,
             samples::{YEAR, now},
         };
-        let [one, other] = [(); 2].map(|()| Authority::generate("ours", now(), YEAR).unwrap());
+        let [one, other] = [(); 2].map(|()| Ca::generate("ours", now(), YEAR).unwrap());
         let issued = one
             .issue(&Request { common_name: "app".into(), names: Vec::new() }, now(), YEAR)
             .unwrap();

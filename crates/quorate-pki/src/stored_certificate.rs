@@ -3,10 +3,10 @@
 use jiff::Timestamp;
 use quorate_plan::{
     certificates::{self, DesiredLeaf, Leaf, LeafFacts, StoredCertificate},
-    transport::AuthorityId,
+    transport::CaId,
 };
 
-use super::{Authority, Certificate, Request, SecretKey, bundle};
+use super::{Ca, Certificate, Request, SecretKey, bundle};
 
 /// Classifies a stored certificate and key as missing, unreadable or usable. The issuer is looked up in
 /// `authorities`.
@@ -30,7 +30,7 @@ pub fn stored_certificate(
 
     let issuer = match issuer(certificate, &facts, authorities) {
         Some(ca) => ca.id.clone(),
-        None => AuthorityId("(unknown)".into()),
+        None => CaId("(unknown)".into()),
     };
     StoredCertificate::Leaf(LeafFacts {
         issuer,
@@ -48,7 +48,7 @@ pub fn in_use(stored: &StoredCertificate, holder: &str) -> Option<Leaf> {
     }
 }
 
-impl Authority {
+impl Ca {
     /// Returns the reason why this CA must reissue the stored certificate, or `None` if no renewal is due.
     pub fn renews(&self, stored: &StoredCertificate, request: &Request, now: Timestamp) -> Option<String> {
         let names = request.names.iter().cloned().collect();
@@ -91,7 +91,7 @@ fn issuer<'a>(pem: &str, leaf: &Certificate, authorities: &'a [Certificate]) -> 
     None
 }
 
-impl From<&Certificate> for certificates::Authority {
+impl From<&Certificate> for certificates::Ca {
     fn from(authority: &Certificate) -> Self {
         Self {
             id: authority.id.clone(),
@@ -109,7 +109,7 @@ mod tests {
     #[test]
     fn the_planner_decides_when_a_stored_certificate_is_due() {
         let now = Timestamp::now();
-        let [old, new] = ["old", "new"].map(|name| Authority::generate(name, now, YEAR).unwrap());
+        let [old, new] = ["old", "new"].map(|name| Ca::generate(name, now, YEAR).unwrap());
         let known = [old.facts().clone(), new.facts().clone()];
         let names = ["demo-a.demo-peers", "127.0.0.1", "::1"].map(str::to_owned);
         let request = Request { common_name: "demo-a".into(), names: names.to_vec() };

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use jiff::Timestamp;
 
-use super::{Authorities, Certificate, Password, PkiError, Request, SecretKey, stored_certificate};
+use super::{CaSet, Certificate, Password, PkiError, Request, SecretKey, stored_certificate};
 
 /// The names of a user's connection files.
 pub(crate) const USER_FILES: [&str; 6] =
@@ -33,7 +33,7 @@ impl UserCredentials<'_> {
     }
 }
 
-impl Authorities {
+impl CaSet {
     /// Returns a user's connection files. The certificate in the existing files, `data`, is reused until it is due
     /// for renewal. Files that a change of TLS made unnecessary are kept, because clients may still refer to them.
     ///
@@ -115,8 +115,8 @@ mod tests {
 
     #[test]
     fn renewal_keeps_the_names_and_the_certificate_follows_the_login() {
-        let entries = Authorities::default().with_another("demo", now(), 10 * YEAR).unwrap();
-        let ca = Authorities::from_entries(
+        let entries = CaSet::default().with_another("demo", now(), 10 * YEAR).unwrap();
+        let ca = CaSet::from_entries(
             &entries.into_iter().filter_map(|(name, text)| Some((name, text?))).collect(),
         );
         let renamed = &BTreeMap::from([("tls.crt".into(), "client.crt".into())]);

@@ -303,19 +303,18 @@ mod tests {
 
     use super::*;
     use crate::{
-        Authority, Request, SecretKey,
+        Ca, Request, SecretKey,
         samples::{YEAR, now},
     };
 
-    fn authority(edit: impl FnOnce(&mut CertificateParams)) -> Authority {
+    fn authority(edit: impl FnOnce(&mut CertificateParams)) -> Ca {
         let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         edit(&mut params);
-        Authority::load(&params.self_signed(&key).unwrap().pem(), SecretKey::new(key.serialize_pem()))
-            .unwrap()
+        Ca::load(&params.self_signed(&key).unwrap().pem(), SecretKey::new(key.serialize_pem())).unwrap()
     }
 
-    fn issue(authority: &Authority, name: &str) -> String {
+    fn issue(authority: &Ca, name: &str) -> String {
         let request = Request { common_name: "member".into(), names: vec![name.into()] };
         authority.issue(&request, now(), YEAR).unwrap().certificate
     }
@@ -340,7 +339,7 @@ mod tests {
 
     #[test]
     fn the_trusted_ca_is_checked_too() {
-        let check = |ca: &Authority, usage, at| verify(&issue(ca, "a.test"), ca.certificate(), &[usage], at);
+        let check = |ca: &Ca, usage, at| verify(&issue(ca, "a.test"), ca.certificate(), &[usage], at);
         let servers =
             authority(|params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
         check(&servers, Usage::Server, now()).unwrap();

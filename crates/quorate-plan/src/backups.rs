@@ -5,9 +5,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Side, Sides, auth::AuthStore, certificates::Certificates, name::ClusterId, transport::AuthorityId,
-};
+use crate::{Side, Sides, auth::AuthStore, certificates::Certificates, name::ClusterId, transport::CaId};
 
 /// The state of a cluster's backups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -40,9 +38,9 @@ pub struct AccessState {
 #[serde(default)]
 pub struct IncludedCas {
     /// The CAs that a restored cluster would trust.
-    pub trusted: BTreeSet<AuthorityId>,
+    pub trusted: BTreeSet<CaId>,
     /// The CA that would issue its certificates.
-    pub issuer: Option<AuthorityId>,
+    pub issuer: Option<CaId>,
 }
 
 impl AccessState {

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, time::Duration};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::transport::AuthorityId;
+use super::transport::CaId;
 
 /// How far the start of a certificate's validity is backdated. This tolerates clock skew, including a clock
 /// that is an hour off because of a wrong time zone.
@@ -48,9 +48,9 @@ impl Source {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Certificates {
     /// The CAs that members and clients should trust, oldest first.
-    pub authorities: Vec<Authority>,
+    pub authorities: Vec<Ca>,
     /// The CA that issues certificates. `None` if the cluster has no managed CA.
-    pub issuer: Option<AuthorityId>,
+    pub issuer: Option<CaId>,
     /// The certificates in use by existing members and by clients.
     pub leaf_certificates: Vec<Leaf>,
     /// Why the certificates cannot be used, such as a missing or malformed Secret. While this is set, the
@@ -62,7 +62,7 @@ pub struct Certificates {
 
 impl Certificates {
     /// Returns the IDs of the CAs that members should trust.
-    pub fn trusted(&self) -> BTreeSet<AuthorityId> {
+    pub fn trusted(&self) -> BTreeSet<CaId> {
         self.authorities.iter().map(|ca| ca.id.clone()).collect()
     }
 
@@ -77,7 +77,7 @@ impl Certificates {
         self.authorities.iter().filter(|ca| self.is_issuer(ca)).map(|ca| ca.until).min()
     }
 
-    fn is_issuer(&self, ca: &Authority) -> bool {
+    fn is_issuer(&self, ca: &Ca) -> bool {
         match &self.issuer {
             Some(issuer) => *issuer == ca.id,
             None => {
@@ -93,9 +93,9 @@ impl Certificates {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CaChange {
     /// The CA of the members' new certificates.
-    pub issuer: AuthorityId,
+    pub issuer: CaId,
     /// The CAs to drop at the end.
-    pub retiring: BTreeSet<AuthorityId>,
+    pub retiring: BTreeSet<CaId>,
     /// Whether certificates already come from the new CA.
     pub is_switched: bool,
     /// When the current step began. `None` stands for the time at which the newest certificate was issued.
@@ -111,12 +111,7 @@ pub struct CaChange {
 impl CaChange {
     /// Returns a change to `issuer` that affects no etcd user. `added` is when the new CA was added, which matters
     /// until it issues certificates.
-    pub fn to(
-        issuer: AuthorityId,
-        retiring: BTreeSet<AuthorityId>,
-        added: Timestamp,
-        is_switched: bool,
-    ) -> Self {
+    pub fn to(issuer: CaId, retiring: BTreeSet<CaId>, added: Timestamp, is_switched: bool) -> Self {
         Self {
             issuer,
             retiring,
@@ -131,9 +126,9 @@ impl CaChange {
 
 /// A certificate authority.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Authority {
+pub struct Ca {
     /// The fingerprint of the CA certificate.
-    pub id: AuthorityId,
+    pub id: CaId,
     /// When the CA was created. For a managed CA, this is [`BACKDATED`] after the start of its validity. A CA
     /// that was created after a rotation request satisfies that request.
     pub since: Timestamp,
@@ -147,8 +142,8 @@ pub struct Leaf {
     /// The name of the member, or `client`.
     pub holder: String,
     /// The issuing CA. For a certificate chain, the CA at the end of the chain.
-    pub issuer: AuthorityId,
-    /// When the certificate was issued, computed like [`Authority::since`].
+    pub issuer: CaId,
+    /// When the certificate was issued, computed like [`Ca::since`].
     pub since: Timestamp,
     /// When the certificate expires.
     pub until: Timestamp,
@@ -178,7 +173,7 @@ pub enum StoredCertificate {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeafFacts {
     /// The issuing CA.
-    pub issuer: AuthorityId,
+    pub issuer: CaId,
     /// The subject alternative names as text: DNS names in lower case, and IP addresses in their shortest
     /// form.
     pub names: BTreeSet<String>,
@@ -209,7 +204,7 @@ impl LeafFacts {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DesiredLeaf {
     /// The current issuing CA.
-    pub issuer: AuthorityId,
+    pub issuer: CaId,
     /// Every DNS name and IP address of the holder, formatted as in [`LeafFacts::names`].
     pub names: BTreeSet<String>,
 }
@@ -266,8 +261,8 @@ mod tests {
         Timestamp::from_second(second).unwrap()
     }
 
-    fn id(text: &str) -> AuthorityId {
-        AuthorityId(text.to_owned())
+    fn id(text: &str) -> CaId {
+        CaId(text.to_owned())
     }
 
     fn names(names: &[&str]) -> BTreeSet<String> {
@@ -327,8 +322,7 @@ mod tests {
     fn the_earliest_expiry_counts() {
         let leaf =
             |until| Leaf { holder: "a".into(), issuer: id("1"), since: second(0), until: second(until) };
-        let authority =
-            |name: &str, until| Authority { id: id(name), since: second(0), until: second(until) };
+        let authority = |name: &str, until| Ca { id: id(name), since: second(0), until: second(until) };
         let mut both = Certificates {
             authorities: vec![authority("1", 50), authority("2", 90)],
             issuer: Some(id("2")),

@@ -4,9 +4,9 @@
 use jiff::Timestamp;
 
 use crate::{
-    Admission, ClusterId, ClusterSize, ClusterState, Data, Desired, EtcdOptions, EtcdVersion, Listed, Member,
-    MemberId, MemberName, MemberTemplate, Membership, Peer, PlatformKind, Policy, Process, Record, Report,
-    Sides, Transport, World,
+    Admission, ClusterId, ClusterSize, ClusterState, Data, Desired, EtcdOptions, EtcdVersion, Member,
+    MemberId, MemberListEntry, MemberName, MemberTemplate, Membership, Peer, PlatformKind, Policy, Process,
+    Record, Report, Sides, Transport, World,
     divergence::{Divergence, Outcome},
     version::Minor,
 };
@@ -91,7 +91,7 @@ pub fn member(serial: u64, leader: u64) -> Member {
 }
 
 /// Returns the member list entry and the member of an admitted learner that has caught up.
-pub fn learner(serial: u64) -> (Listed, Member) {
+pub fn learner(serial: u64) -> (MemberListEntry, Member) {
     let mut admission = admission(ClusterState::Existing, 1..=serial);
     admission.initial_cluster.sort();
     admission.id = Some(MemberId(serial));
@@ -103,11 +103,16 @@ pub fn learner(serial: u64) -> (Listed, Member) {
         report: Some(Report { learner: true, ready: false, ..report(serial, Some(1)) }),
         ..member(serial, 1)
     };
-    (Listed { learner: true, ..listed(serial) }, learner)
+    (MemberListEntry { learner: true, ..listed(serial) }, learner)
 }
 
-pub fn listed(serial: u64) -> Listed {
-    Listed { id: MemberId(serial), name: name(serial).0, peer_urls: vec![url(serial)], learner: false }
+pub fn listed(serial: u64) -> MemberListEntry {
+    MemberListEntry {
+        id: MemberId(serial),
+        name: name(serial).0,
+        peer_urls: vec![url(serial)],
+        learner: false,
+    }
 }
 
 pub fn none(size: i64) -> World {

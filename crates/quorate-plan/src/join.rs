@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     name::ClusterId,
-    transport::{AuthorityId, Sides},
+    transport::{CaId, Sides},
     version::EtcdVersion,
 };
 
@@ -44,7 +44,7 @@ pub struct Join {
     pub tls: Sides<bool>,
     /// The fingerprints of the CAs that were imported from the source cluster.
     #[schemars(with = "Vec<String>")]
-    pub authorities: BTreeSet<AuthorityId>,
+    pub authorities: BTreeSet<CaId>,
     /// Whether an etcd user was created for the operator.
     pub made_admin: bool,
 }

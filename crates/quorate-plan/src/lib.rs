@@ -87,7 +87,7 @@ pub use probe_errors::{MissingRole, OPERATOR, ProbeError};
 pub use quorum::{ClusterSize, quorum};
 pub use review::{Review, review};
 pub use rules::{
-    Phase, RULES, Rule, Ruling, adopt::outdated_revision, apply_rules, auth::changes as auth_changes,
+    Phase, RULES, Rule, RuleDecision, adopt::outdated_revision, apply_rules, auth::changes as auth_changes,
 };
 pub use space::VOLUME_OVERHEAD;
 pub use step::Step;
@@ -97,10 +97,10 @@ pub use version::EtcdVersion;
 pub use world::{
     Admission, Attempts, BackupReach, Blocker, CLOCKS_DIFFER, Change, ClusterState, Configuration,
     ConfigurationRecord, Contents, Data, Deferral, Desired, Draining, Drift, DriftCause, Eviction, Failure,
-    FormerCluster, InPlace, InPlaceChange, Listed, Member, MemberConfig, MemberTemplate, Membership,
-    OldMember, Peer, PlatformKind, PodSettings, ProblemKind, Process, Record, Report, Resources,
-    SecurityRecord, Shortage, Snapshot, SnapshotState, Space, SpecProblem, Stall, Successor, Trial,
-    TrialError, Trials, World, elapsed,
+    FormerCluster, InPlace, InPlaceChange, Member, MemberConfig, MemberListEntry, MemberTemplate, Membership,
+    Peer, PlatformKind, PodSettings, ProblemKind, Process, Record, Report, Resources, SecurityRecord,
+    Shortage, Snapshot, SnapshotState, SourceMember, Space, SpecProblem, Stall, Successor, Trial, TrialError,
+    Trials, World, elapsed,
 };
 
 /// Returns the next action for a cluster. At most one step of the decision takes a voter down, and only if

@@ -12,7 +12,7 @@ use crate::{
     name::MemberName,
     quorum::quorum,
     voters::{Voters, voters},
-    world::{Contents, Listed, Member, Membership, PlatformKind, World},
+    world::{Contents, Member, MemberListEntry, Membership, PlatformKind, World},
 };
 
 /// The next stage of a restore or recovery.
@@ -163,7 +163,7 @@ pub fn losses(world: &World) -> Result<Losses, Refusal> {
 
 /// Corrects the number of observed voters. In local mode, a member whose whole directory was deleted leaves no trace
 /// unless another member lists it.
-fn voter_count(world: &World, observed: usize, unconfirmed_members: &[Listed]) -> usize {
+fn voter_count(world: &World, observed: usize, unconfirmed_members: &[MemberListEntry]) -> usize {
     if world.platform != PlatformKind::Local || !unconfirmed_members.is_empty() {
         return observed;
     }
@@ -209,9 +209,9 @@ fn loss_without_crash(world: &World, member: &Member) -> Option<String> {
 /// requesting a recovery an administrator declares such hosts lost. A Kubernetes node is declared lost by deleting
 /// it, because its volumes may be usable elsewhere. A host whose etcd responds is not lost.
 fn unreachable_host(world: &World, member: &Member) -> Option<String> {
-    let is_silent =
+    let is_unresponsive =
         world.assigns_hosts() && world.unreachable_reason(member).is_some() && member.report.is_none();
-    is_silent.then(|| format!("its host {} is silent", member.node))
+    is_unresponsive.then(|| format!("its host {} is silent", member.node))
 }
 
 /// Returns a sentence that tells how to return to the data that a restore has moved aside. It is empty if there

@@ -5,7 +5,7 @@ use super::{
     join::Join,
     name::{ClusterId, MemberId, MemberName},
     restore::Withdrawal,
-    transport::{AuthorityId, Side, Transport},
+    transport::{CaId, Side, Transport},
     version::Minor,
     world::{Admission, Change, MemberConfig},
 };
@@ -109,9 +109,9 @@ pub enum Step {
     /// trusted at first.
     AddAuthority { side: Side },
     /// Make a CA that all members trust the issuing CA. Certificates from other CAs are then reissued.
-    UseAuthority { side: Side, id: AuthorityId },
+    UseAuthority { side: Side, id: CaId },
     /// Stop trusting a CA whose certificates are no longer in use.
-    DropAuthority { side: Side, id: AuthorityId },
+    DropAuthority { side: Side, id: CaId },
     /// Change a member's peer URL in etcd's member list.
     UpdatePeerUrl {
         name: MemberName,

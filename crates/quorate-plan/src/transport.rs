@@ -83,7 +83,7 @@ pub struct Channel {
     pub listen: Listen,
     /// The trusted CAs. etcd loads them only at startup.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub trust: BTreeSet<AuthorityId>,
+    pub trust: BTreeSet<CaId>,
 }
 
 /// A member's settings for both peer and client connections.
@@ -160,9 +160,9 @@ impl Scheme {
 
 /// The fingerprint of a CA: a prefix of the SHA-256 hash of its certificate, in hexadecimal.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct AuthorityId(pub String);
+pub struct CaId(pub String);
 
-impl fmt::Display for AuthorityId {
+impl fmt::Display for CaId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }

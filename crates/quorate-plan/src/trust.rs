@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::{
     certificates::Source,
     reason::Reason,
-    transport::{AuthorityId, Listen, Side},
+    transport::{CaId, Listen, Side},
     world::{Member, PlatformKind, World},
 };
 
@@ -167,12 +167,12 @@ fn listeners(world: &World, side: Side) -> impl Iterator<Item = &Member> {
 }
 
 /// Returns every CA that at least one member trusts.
-pub(crate) fn trust(world: &World, side: Side) -> BTreeSet<AuthorityId> {
+pub(crate) fn trust(world: &World, side: Side) -> BTreeSet<CaId> {
     listeners(world, side)
         .flat_map(|member| member.transport.get(side).trust.clone())
         .collect()
 }
 
-fn names(ids: &BTreeSet<AuthorityId>) -> String {
+fn names(ids: &BTreeSet<CaId>) -> String {
     ids.iter().map(|id| id.0.as_str()).collect::<Vec<_>>().join(", ")
 }

@@ -7,7 +7,7 @@ use super::{
     evidence,
     name::{MemberId, MemberName},
     quorum::quorum,
-    world::{Listed, Member, Membership, OldMember, Report, World},
+    world::{Member, MemberListEntry, Membership, Report, SourceMember, World},
 };
 
 /// etcd's member list, with each entry matched to its member on the platform.
@@ -21,18 +21,18 @@ pub(super) struct View<'a> {
 /// An entry of etcd's member list, and the member behind it.
 #[derive(Clone, Copy)]
 pub(super) struct ListedMember<'a> {
-    pub(super) listed: &'a Listed,
+    pub(super) listed: &'a MemberListEntry,
     /// The member on the platform, or `None` if there is none for this entry.
     pub(super) member: Option<&'a Member>,
     /// Whether the member was added outside Quorate: it does not exist on the platform, and Quorate assigned
     /// neither its name nor a peer URL.
     pub(super) unmanaged: bool,
     /// The source member that responded for this entry during a migration.
-    pub(super) source_member: Option<&'a OldMember>,
+    pub(super) source_member: Option<&'a SourceMember>,
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(world: &'a World, list: &'a [Listed], now: Timestamp) -> Self {
+    pub(super) fn new(world: &'a World, list: &'a [MemberListEntry], now: Timestamp) -> Self {
         let entries = list.iter().map(|listed| ListedMember::new(world, listed));
         let (learners, voters) = entries.partition(|entry| entry.listed.learner);
         Self { world, now, voters, learners }
@@ -136,7 +136,7 @@ impl<'a> View<'a> {
 }
 
 impl<'a> ListedMember<'a> {
-    fn new(world: &'a World, listed: &'a Listed) -> Self {
+    fn new(world: &'a World, listed: &'a MemberListEntry) -> Self {
         let member = member_for(world, listed);
         let unmanaged = is_unmanaged(world, listed);
         let source_member = if unmanaged {
@@ -208,7 +208,7 @@ impl<'a> ListedMember<'a> {
 
     /// Describes a member that was added outside Quorate, and what to do about it.
     pub(super) fn unmanaged_message(&self) -> String {
-        let Listed { id, peer_urls, .. } = self.listed;
+        let MemberListEntry { id, peer_urls, .. } = self.listed;
         format!(
             "{} at {} was added manually, so Quorate neither starts nor removes it; run it yourself, or \
              remove it with `etcdctl member remove {id}` and add members through spec.size",
@@ -238,14 +238,14 @@ pub(super) fn confirmed_view(world: &World, now: Timestamp) -> Option<View<'_>> 
 }
 
 /// Returns whether Quorate created an entry, judging by its name or, if it never started, by its peer URL.
-fn is_managed(world: &World, listed: &Listed) -> bool {
+fn is_managed(world: &World, listed: &MemberListEntry) -> bool {
     listed.is_named_for(&world.cluster)
         || (listed.name.is_empty() && listed.peer_urls.iter().any(|url| world.record.newest.contains(url)))
 }
 
 /// Returns the platform member for an entry. It is matched by its recorded ID, else by name once it has
 /// started, else by peer URL.
-pub(super) fn member_for<'a>(world: &'a World, listed: &Listed) -> Option<&'a Member> {
+pub(super) fn member_for<'a>(world: &'a World, listed: &MemberListEntry) -> Option<&'a Member> {
     let members = &world.members;
     let by_id = members.iter().find(|member| {
         member
@@ -264,7 +264,7 @@ pub(super) fn member_for<'a>(world: &'a World, listed: &Listed) -> Option<&'a Me
     }
 }
 
-fn source_member_for<'a>(world: &'a World, listed: &Listed) -> Option<&'a OldMember> {
+fn source_member_for<'a>(world: &'a World, listed: &MemberListEntry) -> Option<&'a SourceMember> {
     world
         .source_members
         .iter()
@@ -292,6 +292,6 @@ impl World {
     }
 }
 
-fn is_unmanaged(world: &World, listed: &Listed) -> bool {
+fn is_unmanaged(world: &World, listed: &MemberListEntry) -> bool {
     member_for(world, listed).is_none() && !is_managed(world, listed)
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     presence::Presence,
-    world::{Listed, Member, World},
+    world::{Member, MemberListEntry, World},
 };
 
 /// What is known about the voters without a confirmed member list.
@@ -21,7 +21,7 @@ pub(crate) struct Voters<'a> {
     pub intact: Vec<&'a Member>,
 }
 
-pub(crate) fn voters<'a>(world: &'a World, unconfirmed_members: &[Listed]) -> Voters<'a> {
+pub(crate) fn voters<'a>(world: &'a World, unconfirmed_members: &[MemberListEntry]) -> Voters<'a> {
     let members: Vec<_> = world
         .members
         .iter()
@@ -51,7 +51,7 @@ pub(crate) fn voters<'a>(world: &'a World, unconfirmed_members: &[Listed]) -> Vo
     }
 }
 
-fn is_voter(member: &Member, unconfirmed_members: &[Listed]) -> bool {
+fn is_voter(member: &Member, unconfirmed_members: &[MemberListEntry]) -> bool {
     // A member with data counts even if its admission cannot be read.
     let is_only_reserved = member.admission.is_none() && member.data.is_absent();
     if is_only_reserved {

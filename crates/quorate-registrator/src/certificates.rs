@@ -41,7 +41,7 @@ pub(super) fn tls(ca: &str, key_pair: Option<(&str, &str)>) -> Result<ClientConf
     tls_config(&ca_bundle, client_identity).map_err(|source| {
         let (certificate, key) = key_pair.unwrap_or((ca, ca));
         let (description, path) = match source {
-            CredentialsError::Authorities(_) => ("CA file", ca),
+            CredentialsError::InvalidCas(_) => ("CA file", ca),
             CredentialsError::Key => ("key file", key),
             CredentialsError::Certificate(_) | CredentialsError::Unusable(_) => {
                 ("certificate file", certificate)

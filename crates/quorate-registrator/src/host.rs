@@ -10,7 +10,7 @@ use std::{
 
 use super::{
     cli::Settings,
-    docker::{Engine, Listed},
+    docker::{Engine, ListedContainer},
     family::{self, Family},
     layout::address_in,
     namespace,
@@ -59,7 +59,7 @@ pub(super) fn name(settings: &Settings) -> String {
 pub(super) async fn find(
     settings: &Settings,
     engine: &Engine,
-    containers: &[Listed],
+    containers: &[ListedContainer],
 ) -> Result<Host, HostError> {
     let name = name(settings);
     let rules = &settings.rules;
@@ -113,7 +113,7 @@ pub(super) async fn find(
 }
 
 /// Returns whether a host name or address leads to this machine, or to a socket proxy among the `containers`.
-async fn is_on_this_machine(host: &str, containers: &[Listed]) -> bool {
+async fn is_on_this_machine(host: &str, containers: &[ListedContainer]) -> bool {
     let Ok(mut sockets) = tokio::net::lookup_host((host, 0)).await else {
         return false;
     };
@@ -213,7 +213,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_engine_is_local_on_loopback_or_behind_one_of_its_containers() {
-        let proxy = Listed { id: "proxy".into(), fingerprint: 0, addresses: vec!["198.51.100.2".into()] };
+        let proxy =
+            ListedContainer { id: "proxy".into(), fingerprint: 0, addresses: vec!["198.51.100.2".into()] };
         for (host, is_local) in [("localhost", true), ("198.51.100.2", true), ("198.51.100.3", false)] {
             assert_eq!(is_on_this_machine(host, std::slice::from_ref(&proxy)).await, is_local, "{host}");
         }

@@ -26,7 +26,7 @@ use super::{
     cli::Settings,
     container::{Container, Health, short},
     diff::Entries,
-    docker::{ContainerEvent, Engine, EngineError, Listed},
+    docker::{ContainerEvent, Engine, EngineError, ListedContainer},
     failed_inspections::FailedInspections,
     host,
     listen::Event,
@@ -408,7 +408,7 @@ impl SyncLoop {
     }
 
     /// Determines the host's address again if the registered address is no longer assigned to this machine.
-    async fn find_host(&mut self, containers: &[Listed]) {
+    async fn find_host(&mut self, containers: &[ListedContainer]) {
         if !self.is_local || host::is_local(self.containers.host()) {
             return;
         }

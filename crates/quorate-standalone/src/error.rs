@@ -9,7 +9,7 @@ use quorate_plan::TrialError;
 use quorate_util::files::FileError;
 use serde::{Deserialize, Serialize};
 
-use crate::supervisor::{ProcessError, lock::LockError, tls::TlsError};
+use crate::supervisor::{SupervisorError, lock::LockError, tls::TlsError};
 
 pub(crate) type Result<T> = std::result::Result<T, HostsError>;
 
@@ -66,6 +66,6 @@ macro_rules! failed_by {
         })+
     };
 }
-failed_by!(FileError, ProcessError, LockError, Failure, serde_json::Error);
+failed_by!(FileError, SupervisorError, LockError, Failure, serde_json::Error);
 failed_by!(PkiError, TlsError, CredentialsError, IdentityError);
 failed_by!(BackupError, RestoreError, SalvageError, SourceError, StoreError, ToolError);

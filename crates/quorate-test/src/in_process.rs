@@ -14,7 +14,7 @@ use quorate_engine::{Engine, StepError};
 use quorate_plan as plan;
 use quorate_plan::{Decision, Policy, Step, World};
 use quorate_standalone::{
-    local::{ProcessPlatform, setup},
+    local::{LocalPlatform, setup},
     supervisor::{binaries::Binaries, cluster_dir::ClusterDir},
 };
 use quorate_telemetry::metrics::Metrics;
@@ -32,13 +32,13 @@ pub fn fast_policy() -> Policy {
 }
 
 /// Creates a reconciler on the cluster directory, as a new `up` does after the previous one has died.
-pub async fn engine(up: &Up, policy: Policy) -> Engine<ProcessPlatform> {
+pub async fn engine(up: &Up, policy: Policy) -> Engine<LocalPlatform> {
     let dir = ClusterDir::new(up.dir());
     let text = std::fs::read_to_string(dir.manifest()).unwrap();
     setup::prepare(&dir, &manifest::read(&text).unwrap(), quorate_api::PinnedDefaults::for_new_cluster())
         .unwrap();
 
-    let platform = ProcessPlatform::new(dir, etcd_binaries(up).await, up.port).with_policy(policy);
+    let platform = LocalPlatform::new(dir, etcd_binaries(up).await, up.port).with_policy(policy);
     Engine::new(platform, policy, Arc::new(Metrics::default()), None)
 }
 

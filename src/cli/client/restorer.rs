@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_api::{BackupPolicy, BackupSource, manifest::Manifest};
 use quorate_plan::{
-    recovery::Remains,
+    recovery::RecoveryInputs,
     status::{ClusterStatus, ConditionType, Reason},
 };
 use quorate_standalone::restorer::Purpose;
@@ -37,7 +37,7 @@ pub(crate) trait Restorer {
     /// Data that can replace the cluster's data.
     type Data;
 
-    /// Whether [`Self::remains`] leaves snapshots on this machine, which an interrupted command has to delete.
+    /// Whether [`Self::recovery_inputs`] leaves snapshots on this machine, which an interrupted command has to delete.
     const KEEPS_SNAPSHOTS: bool = false;
 
     /// Describes the cluster, without changing it.
@@ -55,7 +55,10 @@ pub(crate) trait Restorer {
     async fn preview(&self, data: Self::Data, deadline: Deadline) -> Result<(), CommandError>;
 
     /// Observes the survivors, or only the member `named`, and the backup store.
-    async fn remains(&mut self, named: Option<&str>) -> Result<Remains<Self::Data>, CommandError>;
+    async fn recovery_inputs(
+        &mut self,
+        named: Option<&str>,
+    ) -> Result<RecoveryInputs<Self::Data>, CommandError>;
 
     /// Replaces the cluster's data and prints the result. The deadline never interrupts the switch to the new data.
     async fn replace(

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, fs, os::unix::fs::DirBuilderExt, path::Path};
 
 use jiff::Timestamp;
 use quorate_join::authority_files;
-use quorate_pki::{Authorities, Password, UserCredentials};
+use quorate_pki::{CaSet, Password, UserCredentials};
 use quorate_plan::{
     Member, Policy, Side, Sides,
     auth::{ADMIN, CLIENT},
@@ -46,7 +46,7 @@ impl Export {
     /// The CA files have the names that `spec.bootstrap.join.tls` expects.
     pub(crate) fn new(
         status: &ClusterStatus,
-        authorities: &Sides<Authorities>,
+        authorities: &Sides<CaSet>,
         password: Option<&Password>,
     ) -> Result<Self, CommandError> {
         let is_changing = status.joining().is_some() || status.operation.is_some();
@@ -170,7 +170,7 @@ pub(crate) async fn for_hosts(admin: &Admin) -> Result<Export, CommandError> {
 async fn build(
     cluster: &impl Direct,
     dir: &ClusterDir,
-    authorities: Sides<Authorities>,
+    authorities: Sides<CaSet>,
     hosts: BTreeMap<String, String>,
     logs_in: bool,
 ) -> Result<Export, CommandError> {

@@ -9,7 +9,7 @@ use quorate_plan::Record;
 use quorate_standalone::{
     hosts::changes,
     local::{
-        ProcessPlatform,
+        LocalPlatform,
         daemon::{self, Update},
         manifest::follow_in,
         restore::{clear_abandoned, observe},
@@ -96,7 +96,7 @@ pub(crate) async fn run(
 
     let mut signals = StopSignals::listen()?;
     let mut abort = AbortSignals::listen()?;
-    let platform = ProcessPlatform::new(dir, binaries, args.port);
+    let platform = LocalPlatform::new(dir, binaries, args.port);
     let telemetry = (metrics, Arc::new(Health::default()));
     let failures = platform.failures().clone();
     let pages = telemetry.clone();

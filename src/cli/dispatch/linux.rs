@@ -4,7 +4,7 @@
 //! binary to the hosts. Commands for Kubernetes and for a backup store need none of that.
 
 use crate::cli::{
-    AskArgs, Command, CommandError, ExitCode, JoinCommand, MemberCommand, RestartArgs, Target,
+    Command, CommandError, ExitCode, JoinCommand, MemberCommand, ReplaceArgs, RestartArgs, Target,
     args::target::Location,
     commands::backup::take::{BackupArgs, BackupCommand},
 };
@@ -39,7 +39,7 @@ fn target(command: &Command) -> Option<&Target> {
         | Command::Explain { which, .. }
         | Command::RotateCertificates { which, .. }
         | Command::Member(MemberCommand::List { which, .. }) => Some(&which.target),
-        Command::Replace(AskArgs { target, .. }) | Command::Restart(RestartArgs { target, .. }) => {
+        Command::Replace(ReplaceArgs { target, .. }) | Command::Restart(RestartArgs { target, .. }) => {
             Some(target)
         }
         Command::Join(JoinCommand::Finish(args) | JoinCommand::Abandon(args)) => Some(&args.which.target),

@@ -11,8 +11,8 @@ use quorate_standalone::{hosts::admin::Admin, supervisor::cluster_dir::ClusterDi
 use quorate_telemetry::logs::LogFormat;
 
 use super::{
-    AskArgs, Build, Cli, ClusterArgs, Command, CommandError, Dir, JoinCommand, MemberCommand, RestartArgs,
-    UpArgs, WaitArgs,
+    Build, Cli, ClusterArgs, Command, CommandError, Dir, JoinCommand, MemberCommand, ReplaceArgs,
+    RestartArgs, UpArgs, WaitArgs,
     args::target::Location::{Hosts, Kubernetes, Local},
     become_etcdctl,
     client::Request,
@@ -96,7 +96,7 @@ async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
                 .map_err(|error| CommandError::refused(&[format!("spec.size: {error}")]))?;
             request(&cluster_args, Request::Scale(size), &wait).await
         }
-        Command::Replace(AskArgs { target, name, wait }) => {
+        Command::Replace(ReplaceArgs { target, name, wait }) => {
             requests::run(&target, None, Request::Replace(MemberName(name)), &wait).await
         }
         Command::Restart(RestartArgs { target, name: cluster, all: true, wait }) => {

@@ -31,7 +31,7 @@ pub(crate) struct RunArgs {
     volume: PathBuf,
     /// A directory that lasts for the lifetime of the Pod.
     #[arg(long, default_value = POD_DIR, value_name = "DIR")]
-    pod_folder: PathBuf,
+    pod_dir: PathBuf,
     /// The directory with the member's certificates.
     #[arg(long, default_value = CERTIFICATES, value_name = "DIR")]
     certificates: PathBuf,
@@ -79,7 +79,7 @@ impl RunArgs {
             assignment: self.assignment,
             etcd: self.etcd,
             volume: self.volume,
-            pod_folder: self.pod_folder,
+            pod_dir: self.pod_dir,
             certificates: self.certificates,
             listen: self.listen.unwrap_or(wildcard),
             addresses,

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{ResourceExt, api::ListParams};
 use quorate_api::EtcdBackup;
-use quorate_pki::{Authority, Request};
+use quorate_pki::{Ca, Request};
 use quorate_test::{
     SECONDS,
     kubernetes::{PVC, namespace::TestNamespace, pools::Pool},
@@ -109,7 +109,7 @@ fn a_cluster_with_certificates_in_secrets_keeps_its_pods_without_a_record_of_the
                 client: {mode: Secret, secretName: ca, plaintext: true}}";
     let scenario = Scenario::with_spec("quorate-mixed-tls", spec);
     let (home, now, year) = (&scenario.namespace, Timestamp::now(), SECONDS(365 * 24 * 3600));
-    let ca = Authority::generate("ours", now, year).unwrap();
+    let ca = Ca::generate("ours", now, year).unwrap();
     let peers = format!("demo-peers.{}.svc.cluster.local", home.kubectl.name());
     let names = vec![format!("*.{peers}"), peers, "127.0.0.1".into()];
     let leaf = ca.issue(&Request { common_name: "peer".into(), names }, now, year).unwrap();

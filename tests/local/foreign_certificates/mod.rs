@@ -5,7 +5,7 @@ use std::{fs, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use quorate_etcd::{Credentials, Endpoint, MemberClient, http::Http, tls_config};
-use quorate_pki::{Authority, Certificate, Request, SecretKey};
+use quorate_pki::{Ca, Certificate, Request, SecretKey};
 use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::{Etcd, binary},
@@ -20,7 +20,7 @@ fn read(name: &str) -> String {
 #[test]
 fn etcd_accepts_what_a_foreign_ca_issues_and_version_1_clients() {
     for name in ["repeating-ca", "v1-ca"] {
-        let ca = Authority::load(&read(&format!("{name}.crt")), SecretKey::new(read("ca.key"))).unwrap();
+        let ca = Ca::load(&read(&format!("{name}.crt")), SecretKey::new(read("ca.key"))).unwrap();
         let request = Request { common_name: "member".into(), names: vec!["127.0.0.1".into()] };
         let issued = ca.issue(&request, Timestamp::now(), Duration::from_secs(3600)).unwrap();
         assert!(Certificate::read(&issued.certificate).unwrap().is_signed_by(ca.facts()), "{name}");

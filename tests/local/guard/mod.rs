@@ -13,7 +13,7 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_member::guard::protocol::{Phase, authorities_file, certificate_file, key_file};
-use quorate_pki::{Authority, Request};
+use quorate_pki::{Ca, Request};
 use quorate_plan::{
     ClusterState, Side, Sides,
     transport::{Channel, Listen},
@@ -259,7 +259,7 @@ fn the_data_is_inspected_only_after_a_second_crash() {
 }
 
 /// Enables peer and client TLS for a member, and writes its certificates.
-fn enable_tls(guard: &mut Guard, authorities: &Sides<Authority>) {
+fn enable_tls(guard: &mut Guard, authorities: &Sides<Ca>) {
     let assignment = &mut guard.assignment;
     for url in [&mut assignment.peer_url, &mut assignment.client_url] {
         *url = url.replace("http://", "https://");
@@ -286,7 +286,7 @@ fn enable_tls(guard: &mut Guard, authorities: &Sides<Authority>) {
 fn with_tls_the_guard_waits_for_certificates_and_transfers_leadership() {
     let (binary, dir) = (binary(Minor::V3_6), temp_dir());
     let mut guards: Vec<_> = ["a", "b", "c"].map(|name| Guard::prepare(&binary, name, dir.path())).into();
-    let generate = |name| Authority::generate(name, Timestamp::now(), YEAR).unwrap();
+    let generate = |name| Ca::generate(name, Timestamp::now(), YEAR).unwrap();
     let authorities = Sides { peer: generate("peers"), client: generate("clients") };
     guards.iter_mut().for_each(|guard| enable_tls(guard, &authorities));
     let (path, away) = (guards[2].certificates.join("peer.crt"), dir.path().join("away"));

@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf, time::Duration};
 
 use etcd_client::{CompactionOptions, DeleteOptions};
 use quorate_etcd::{Endpoint, MemberClient, http::Http};
-use quorate_pki::{Authority, Certificate, Request, SecretKey};
+use quorate_pki::{Ca, Certificate, Request, SecretKey};
 use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,
@@ -141,7 +141,7 @@ fn a_cluster_wakes_when_all_its_certificates_have_expired() {
         let [certificate, key] =
             ["crt", "key"].map(|kind| authority(format!("{}.{kind}", authority("issuer".into()))));
         let Certificate { common_name, names, .. } = Certificate::read(&read(path)).unwrap();
-        let old = Authority::load(&certificate, SecretKey::new(key))
+        let old = Ca::load(&certificate, SecretKey::new(key))
             .unwrap()
             .issue(&Request { common_name, names }, now - 2 * year, year)
             .unwrap();

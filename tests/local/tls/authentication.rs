@@ -16,11 +16,11 @@ use quorate_etcd::{
     http::{Http, HttpError},
     tls_config,
 };
-use quorate_pki::{Authority, Issued, Request, SecretKey};
+use quorate_pki::{Ca, Issued, Request, SecretKey};
 use quorate_plan as plan;
 use quorate_plan::{Membership, Policy, version::Minor};
 use quorate_standalone::{
-    local::ProcessPlatform,
+    local::LocalPlatform,
     supervisor::{binaries::Binaries, cluster_dir::ClusterDir},
 };
 use quorate_telemetry::metrics::Metrics;
@@ -56,9 +56,9 @@ fn untrusted_clients_and_peers_are_rejected(minor: Minor) {
     let tls = up.dir().join("tls");
     let ca = read(tls.join("ca.crt"));
     let request = Request { common_name: "client".into(), names: Vec::new() };
-    let of = |authority: &Authority| authority.issue(&request, Timestamp::now(), DAY).unwrap();
+    let of = |authority: &Ca| authority.issue(&request, Timestamp::now(), DAY).unwrap();
     let peer = of(&authority(&up, "peer"));
-    let foreign = of(&Authority::generate("demo client authority", Timestamp::now(), DAY).unwrap());
+    let foreign = of(&Ca::generate("demo client authority", Timestamp::now(), DAY).unwrap());
     let good = of(&authority(&up, "client"));
 
     runtime().block_on(async {
@@ -107,7 +107,7 @@ fn members_are_observed_without_credentials(minor: Minor) {
     let request = Request { common_name: "demo".into(), names: vec!["10.0.0.1".into()] };
     let issued = authority.issue(&request, Timestamp::now(), DAY).unwrap();
     let own = tls_config(authority.certificate(), Some((&issued.certificate, &issued.key))).unwrap();
-    let platform = ProcessPlatform::new(ClusterDir::new(up.dir()), Binaries::default(), 0);
+    let platform = LocalPlatform::new(ClusterDir::new(up.dir()), Binaries::default(), 0);
 
     runtime().block_on(async {
         let mut root = connect(&up.status().members[0].client_url).await.unwrap();

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_pki::{Authority, SecretKey};
+use quorate_pki::{Ca, SecretKey};
 use quorate_plan::{status::ClusterStatus, version::Minor};
 use quorate_test::{
     SECONDS,
@@ -106,13 +106,13 @@ pub fn read(path: impl AsRef<Path>) -> String {
 }
 
 /// Loads the peer or client CA. Panics unless there is exactly one.
-fn authority(up: &Up, side: &str) -> Authority {
+fn authority(up: &Up, side: &str) -> Ca {
     let files = authority_files(up, side);
     let [certificate] = files.as_slice() else {
         panic!("expected exactly one {side} CA: {files:?}")
     };
     let key = SecretKey::new(read(certificate.with_extension("key")));
-    Authority::load(&read(certificate), key).unwrap()
+    Ca::load(&read(certificate), key).unwrap()
 }
 
 fn authority_files(up: &Up, side: &str) -> Vec<PathBuf> {

@@ -5,7 +5,7 @@ use quorate_kubernetes::render;
 use quorate_member::guard::{self, protocol::Assignment};
 use quorate_plan::{
     Sides,
-    transport::{AuthorityId, Channel, Listen},
+    transport::{CaId, Channel, Listen},
 };
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ fn a_pod_under_tls_has_its_certificates_and_the_ports_of_its_schemes() {
                 volumeMounts: [{name: x, mountPath: /etc/quorate}]}]}}}";
     let with = |listen| {
         let mut one = member(spec);
-        let trust = std::collections::BTreeSet::from([AuthorityId("1a2b".into())]);
+        let trust = std::collections::BTreeSet::from([CaId("1a2b".into())]);
         one.spec.transport =
             Sides { peer: Channel { listen, trust: trust.clone() }, client: Channel { listen, trust } };
         one
@@ -111,7 +111,7 @@ fn the_guard_binary_comes_first_in_the_path_of_a_tls_member() {
 fn etcdctl_needs_no_flags_in_a_member_container() {
     let with = |spec: &str, listen| {
         let mut one = member(spec);
-        let trust = std::collections::BTreeSet::from([AuthorityId("1a2b".into())]);
+        let trust = std::collections::BTreeSet::from([CaId("1a2b".into())]);
         one.spec.transport.client = Channel { listen, trust };
         let pod = render::pod(&one, false, &render_context()).unwrap();
         let env = pod.spec.unwrap().containers[0].env.clone().unwrap();

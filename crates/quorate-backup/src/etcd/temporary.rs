@@ -14,7 +14,7 @@ use std::{
 use futures::{FutureExt, future::OptionFuture};
 use jiff::Timestamp;
 use quorate_etcd::{Credentials, CredentialsError, Endpoint, Failure, MemberClient, http::Http, tls_config};
-use quorate_pki::{Authority, PkiError, Request};
+use quorate_pki::{Ca, PkiError, Request};
 use quorate_plan::{
     MemberName, Report,
     evidence::{exit_cause, shorten},
@@ -310,7 +310,7 @@ impl TemporaryEtcd {
 
 /// Writes a new CA's certificate and a server certificate to `private_dir`, and returns the credentials of root.
 fn issue_certificates(private_dir: &Path) -> Result<Credentials, ToolError> {
-    let ca = Authority::generate("quorate", CERTIFICATES_ISSUED, CERTIFICATE_VALIDITY)?;
+    let ca = Ca::generate("quorate", CERTIFICATES_ISSUED, CERTIFICATE_VALIDITY)?;
     let issue = |name: &str, names: &[&str]| {
         let names = names.iter().map(|&name| name.to_owned()).collect();
         let request = Request { common_name: name.to_owned(), names };

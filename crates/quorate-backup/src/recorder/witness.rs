@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// How long a change waits for the second member, before a third one is asked.
-const PATIENCE: Duration = Duration::from_secs(5);
+const SLOW_PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause before another search for a second member.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -134,7 +134,7 @@ impl Witness {
             State::Alone | State::Exhausted(_) => true,
             State::Watching { complete, .. } => *complete >= last,
         };
-        let _ = timeout(PATIENCE, self.state.subscribe().wait_for(is_settled)).await;
+        let _ = timeout(SLOW_PEER_TIMEOUT, self.state.subscribe().wait_for(is_settled)).await;
 
         let mut result = Ok(());
         self.state.send_modify(|state| match state {

@@ -15,7 +15,7 @@ use crate::schedule::{Repair, retry_delay};
 
 /// What a platform has observed about the backups of a cluster.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct BackupFacts {
+pub struct ScheduleInputs {
     /// The first scheduled time for which no backup has been attempted. `None` if the schedule is never due.
     pub scheduled: Option<Timestamp>,
     /// The last backup, if it failed. Extra backups do not count.
@@ -68,7 +68,7 @@ pub enum DueBackup {
     },
 }
 
-impl BackupFacts {
+impl ScheduleInputs {
     /// Returns the backup to take now, if any.
     pub fn due(&self, now: Timestamp) -> Option<DueBackup> {
         if let Some(time) = self.scheduled
@@ -154,30 +154,30 @@ mod tests {
         Timestamp::from_second(second).unwrap()
     }
 
-    fn idle() -> BackupFacts {
-        BackupFacts { scheduled: Some(at(NOW + 1)), ..BackupFacts::default() }
+    fn idle() -> ScheduleInputs {
+        ScheduleInputs { scheduled: Some(at(NOW + 1)), ..ScheduleInputs::default() }
     }
 
-    fn failed(seconds_ago: i64, failures: u32, is_outdated: bool) -> BackupFacts {
+    fn failed(seconds_ago: i64, failures: u32, is_outdated: bool) -> ScheduleInputs {
         let failed = FailedBackup { at: at(NOW - seconds_ago), failures, is_outdated };
-        BackupFacts { failed: Some(failed), ..idle() }
+        ScheduleInputs { failed: Some(failed), ..idle() }
     }
 
-    fn damaged(mut facts: BackupFacts) -> BackupFacts {
+    fn damaged(mut facts: ScheduleInputs) -> ScheduleInputs {
         facts.repair.note(true);
         facts.repair.note(true);
         facts
     }
 
-    fn outdated(bytes: i64, age: i64) -> BackupFacts {
+    fn outdated(bytes: i64, age: i64) -> ScheduleInputs {
         let attempts = Attempts { ended: Some(at(NOW - age)), failures: 0 };
-        BackupFacts { outdated_bytes: Some(bytes), attempts, ..idle() }
+        ScheduleInputs { outdated_bytes: Some(bytes), attempts, ..idle() }
     }
 
-    fn long_log() -> BackupFacts {
+    fn long_log() -> ScheduleInputs {
         let interval = Duration::from_secs(300);
         let base = Base { revision: 1, time: at(0), bytes: 0 };
-        BackupFacts {
+        ScheduleInputs {
             extra: Some(ExtraBackups { revisions: Some(10), bytes: None, interval, keep: KEEP }),
             backlog: Some(Backlog { base, until: 100, bytes: None }),
             ..idle()
@@ -186,8 +186,8 @@ mod tests {
 
     #[test]
     fn the_most_urgent_backup_is_due() {
-        let on_time = |facts| BackupFacts { scheduled: Some(at(NOW)), ..facts };
-        let downgrading = |facts| BackupFacts { is_downgrading: true, ..facts };
+        let on_time = |facts| ScheduleInputs { scheduled: Some(at(NOW)), ..facts };
+        let downgrading = |facts| ScheduleInputs { is_downgrading: true, ..facts };
         let retry = |second, failures| Some(DueBackup::Retry { since: at(second), failures });
         let scheduled = Some(DueBackup::Scheduled(at(NOW)));
         let repair = Some(DueBackup::Repair);
@@ -208,13 +208,13 @@ mod tests {
             ("the schedule precedes a retry", on_time(failed(15, 1, false)), scheduled),
             ("a restore would fail", damaged(idle()), repair),
             ("a retry precedes a repair", damaged(failed(15, 1, false)), retry(NOW, 1)),
-            ("an invalid schedule holds no repair", damaged(BackupFacts::default()), repair),
+            ("an invalid schedule holds no repair", damaged(ScheduleInputs::default()), repair),
             ("a downgrade holds a repair", downgrading(damaged(idle())), None),
             ("a downgrade does not hold the schedule", downgrading(on_time(idle())), scheduled),
             ("a long change log", long_log(), extra),
             ("a repair precedes an extra backup", damaged(long_log()), repair),
-            ("extra backups are disabled", BackupFacts { extra: None, ..long_log() }, None),
-            ("no changes are recorded", BackupFacts { backlog: None, ..long_log() }, None),
+            ("extra backups are disabled", ScheduleInputs { extra: None, ..long_log() }, None),
+            ("no changes are recorded", ScheduleInputs { backlog: None, ..long_log() }, None),
         ] {
             assert_eq!(facts.due(at(NOW)), expected, "{case}");
         }

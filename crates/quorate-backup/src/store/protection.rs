@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, path::Path};
 
-use quorate_pki::{Authorities, Password};
+use quorate_pki::{CaSet, Password};
 use quorate_plan::{Side, Sides, backups::IncludedCas};
 use quorate_util::files::{self, FileError};
 use ring::hmac;
@@ -61,7 +61,7 @@ impl fmt::Debug for Protection {
 /// The secrets on which the certificates and passwords of a cluster's clients depend. The `Debug` output omits them.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterCredentials {
-    /// The entries of the CAs that Quorate manages, as [`Authorities::of`] reads them.
+    /// The entries of the CAs that Quorate manages, as [`CaSet::of`] reads them.
     pub authorities: Sides<BTreeMap<String, String>>,
     /// The admin password, from which the users' passwords are derived.
     pub password: Option<Password>,
@@ -74,7 +74,7 @@ impl ClusterCredentials {
     /// Returns an error if a file cannot be read.
     pub fn read_authorities(dir: &Path) -> Result<BTreeMap<String, String>, FileError> {
         let mut entries = BTreeMap::new();
-        for name in files::names(dir)?.into_iter().filter(|name| Authorities::keeps(name)) {
+        for name in files::names(dir)?.into_iter().filter(|name| CaSet::keeps(name)) {
             if let Some(text) = files::read(&dir.join(&name))? {
                 entries.insert(name, text);
             }
@@ -93,14 +93,14 @@ impl ClusterCredentials {
 
     pub(crate) fn included_cas(&self) -> Sides<IncludedCas> {
         Sides::each(|side| {
-            let certificates = Authorities::from_entries(self.authorities.get(side)).observed();
+            let certificates = CaSet::from_entries(self.authorities.get(side)).observed();
             IncludedCas { trusted: certificates.trusted(), issuer: certificates.issuer }
         })
     }
 
     fn valid_entries(&self, side: Side) -> BTreeMap<String, String> {
         let mut entries = self.authorities.get(side).clone();
-        entries.retain(|name, _| Authorities::keeps(name) && !name.contains('/'));
+        entries.retain(|name, _| CaSet::keeps(name) && !name.contains('/'));
         entries
     }
 

@@ -5,7 +5,7 @@ use quorate_plan::{EtcdVersion, version::Minor};
 
 use super::{
     Choice, Lineage, Point, Selection, Timeline, TimelineId,
-    succession::{ancestry, descends_from, get, has_rival, is_current, is_superseded, unrelated},
+    succession::{ancestry, descends_from, get, has_competitor, is_current, is_superseded, unrelated},
     undeclared,
 };
 use crate::format::layout::{ChoiceError, RecoveryTarget};
@@ -229,7 +229,7 @@ pub(crate) fn head<'t>(timelines: &'t [Timeline], selection: &Selection) -> Resu
     };
 
     let is_in_place = selection.replaces == Some(head.id.cluster_id);
-    if is_in_place && has_rival(timelines, head) {
+    if is_in_place && has_competitor(timelines, head) {
         return Err(Refusal::Ambiguous(describe(timelines)));
     }
 

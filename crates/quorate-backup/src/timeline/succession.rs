@@ -160,7 +160,7 @@ fn declare(
 pub(crate) fn rivals(mut timelines: Vec<Timeline>, chosen: TimelineId) -> Vec<Timeline> {
     let mut rivals = Vec::new();
     // The declarations of a rival end with it, so the timelines that it has superseded count again.
-    while let Some(index) = timelines.iter().position(|other| is_rival(&timelines, other, chosen))
+    while let Some(index) = timelines.iter().position(|other| is_competitor(&timelines, other, chosen))
         && let Some(competitor) = timelines.get_mut(index)
     {
         rivals.push(competitor.clone());
@@ -170,7 +170,7 @@ pub(crate) fn rivals(mut timelines: Vec<Timeline>, chosen: TimelineId) -> Vec<Ti
     rivals
 }
 
-fn is_rival(timelines: &[Timeline], other: &Timeline, chosen: TimelineId) -> bool {
+fn is_competitor(timelines: &[Timeline], other: &Timeline, chosen: TimelineId) -> bool {
     if other.id == chosen {
         return false;
     }
@@ -208,7 +208,7 @@ pub(super) fn is_current(timelines: &[Timeline], timeline: &Timeline) -> bool {
 
 /// Returns whether the user of the cluster on the timeline `own` could mean another history: that of a lost cluster
 /// whose name it has taken, or the later writes of the cluster that it is a copy of.
-pub(super) fn has_rival(timelines: &[Timeline], own: &Timeline) -> bool {
+pub(super) fn has_competitor(timelines: &[Timeline], own: &Timeline) -> bool {
     // An ancestor that has not ended is another cluster.
     let mut own_past = ancestry_until(timelines, own, stands_alone);
     own_past.retain(|step| step.id == own.id || !is_current(timelines, step));

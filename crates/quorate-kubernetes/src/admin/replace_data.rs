@@ -6,7 +6,7 @@ use quorate_api::{BackupSource, BackupStore};
 use quorate_plan::{
     MemberName,
     reading::Reading,
-    recovery::{Finding, Position, Remains, Survivor, narrow},
+    recovery::{Finding, Position, RecoveryInputs, Survivor, narrow},
     restore::{Losses, Refusal},
     status::{ClusterStatus, ConditionType, LossesStatus, RestorePhase, quorum_serves},
 };
@@ -21,7 +21,10 @@ use super::{
 ///
 /// # Errors
 /// Returns an error if the cluster must not be recovered, or if the named member is not a survivor.
-pub fn remains(cluster: &Cluster, named: Option<&str>) -> Result<Remains<BackupSource>, AdminError> {
+pub fn recovery_inputs(
+    cluster: &Cluster,
+    named: Option<&str>,
+) -> Result<RecoveryInputs<BackupSource>, AdminError> {
     let status = cluster.status.clone().unwrap_or_default();
     let LossesStatus { survivors: published, lost } = check_recovery(cluster, &status)?;
 
@@ -33,7 +36,7 @@ pub fn remains(cluster: &Cluster, named: Option<&str>) -> Result<Remains<BackupS
         .filter(|member| names.contains(&member.name))
         .map(|member| survivor(member.name, member.revision, &status))
         .collect();
-    Ok(Remains { survivors, lost, revision: status.revision, store: None })
+    Ok(RecoveryInputs { survivors, lost, revision: status.revision, store: None })
 }
 
 /// The volume is read only after the choice, by the Pod of the new member.
@@ -158,7 +161,7 @@ mod tests {
     }
 
     fn candidates(cluster: &Cluster, named: Option<&str>) -> Result<Vec<String>, String> {
-        let found = remains(cluster, named).map_err(|error| error.to_string())?;
+        let found = recovery_inputs(cluster, named).map_err(|error| error.to_string())?;
         Ok(choose(found.survivors).map_err(|error| error.to_string())?.candidates)
     }
 

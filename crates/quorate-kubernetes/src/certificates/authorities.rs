@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_pki::{Authorities, Entries, create_authority};
+use quorate_pki::{CaSet, Entries, create_authority};
 use quorate_plan::{Policy, Side};
 
 use super::{ClusterCertificates, SecretView, is_owned};
@@ -13,14 +13,14 @@ use crate::{
 
 impl ClusterCertificates<'_> {
     /// Reads the managed peer or client CAs.
-    pub(super) async fn authorities(&self, side: Side) -> Result<Authorities, KubernetesError> {
+    pub(super) async fn authorities(&self, side: Side) -> Result<CaSet, KubernetesError> {
         let name = labels::authority_secret(&self.cluster.name_any(), side);
         Ok(match self.secret(&name).await? {
-            None => Authorities::default(),
+            None => CaSet::default(),
             Some(secret) if !is_owned(&secret, &self.uid()) => {
-                Authorities::unusable(self.foreign_secret_message(&name, &secret))
+                CaSet::unusable(self.foreign_secret_message(&name, &secret))
             }
-            Some(secret) => Authorities::from_entries(&secret.held).kept_in(&format!("Secret {name}")),
+            Some(secret) => CaSet::from_entries(&secret.held).kept_in(&format!("Secret {name}")),
         })
     }
 
@@ -29,7 +29,7 @@ impl ClusterCertificates<'_> {
         let (name, existing) = self.authority_secret(side).await?;
         let authorities = existing
             .as_ref()
-            .map(|secret| Authorities::from_entries(&secret.held))
+            .map(|secret| CaSet::from_entries(&secret.held))
             .unwrap_or_default();
 
         let cluster = self.cluster.name_any();

@@ -190,7 +190,7 @@ mod tests {
     fn a_certificate_is_renewed_before_its_ca_expires() {
         let day = |day: i64| Timestamp::from_second(day * 86_400).unwrap();
         let valid = |since, until| {
-            let mut facts = pki::Authority::generate("ours", day(1), RECHECK_AFTER).unwrap().facts().clone();
+            let mut facts = pki::Ca::generate("ours", day(1), RECHECK_AFTER).unwrap().facts().clone();
             (facts.since, facts.until) = (day(since), day(until));
             facts
         };

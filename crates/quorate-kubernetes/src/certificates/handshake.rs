@@ -13,7 +13,7 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-const TIMEOUT: Duration = quorate_etcd::PATIENCE;
+const TIMEOUT: Duration = quorate_etcd::SLOW_PEER_TIMEOUT;
 /// How long to wait for an alert. After verifying a peer's certificate, etcd may spend seconds on a reverse DNS lookup.
 const ALERT_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -6,12 +6,12 @@ use std::{collections::BTreeSet, time::Duration};
 
 use jiff::Timestamp;
 use quorate_api::EtcdMember;
-use quorate_pki::{self as pki, Authorities, Entries, Issued, Request, SecretKey};
+use quorate_pki::{self as pki, CaSet, Entries, Issued, Request, SecretKey};
 use quorate_plan::{
     Side, Sides,
     auth::CLIENT,
     certificates::{Leaf, LeafFacts, StoredCertificate},
-    transport::{AuthorityId, Listen},
+    transport::{CaId, Listen},
 };
 
 use super::{
@@ -194,11 +194,7 @@ fn copy_external(
 }
 
 /// Keeps the current certificate until every member trusts `issuer`. Fails if there is no usable one.
-fn keep_until_trusted(
-    stored: &StoredCertificate,
-    side: Side,
-    issuer: &AuthorityId,
-) -> Result<Entries, LeafError> {
+fn keep_until_trusted(stored: &StoredCertificate, side: Side, issuer: &CaId) -> Result<Entries, LeafError> {
     match stored {
         StoredCertificate::Leaf(_) => Ok(Entries::new()),
         _ => Err(LeafError::NotTrusted { side, id: issuer.clone() }),
@@ -215,7 +211,7 @@ fn certificate_entries(files: EntryNames, issued: &Issued) -> Entries {
 pub(super) fn stored_certificate(
     data: &SecretData,
     files: EntryNames,
-    authorities: &Authorities,
+    authorities: &CaSet,
 ) -> StoredCertificate {
     let key = data.get(files.key).map(|text| SecretKey::new(text.as_str()));
     // The certificate may be signed by a CA that is being retired.
@@ -232,8 +228,8 @@ pub(super) fn stored_certificate(
 /// the bundle that the Secret already holds.
 fn bundle<'a>(
     side: Side,
-    trust: impl IntoIterator<Item = &'a AuthorityId>,
-    authorities: &Authorities,
+    trust: impl IntoIterator<Item = &'a CaId>,
+    authorities: &CaSet,
     data: Option<&String>,
 ) -> Result<String, LeafError> {
     let blocks = data.map(|text| pki::blocks(text)).unwrap_or_default();
@@ -246,7 +242,7 @@ fn bundle<'a>(
     Ok(bundle)
 }
 
-fn find_certificate<'a>(blocks: &'a [String], id: &AuthorityId) -> Option<&'a str> {
+fn find_certificate<'a>(blocks: &'a [String], id: &CaId) -> Option<&'a str> {
     blocks
         .iter()
         .map(String::as_str)
@@ -258,13 +254,13 @@ pub(super) fn observe_member_leaf(
     holder: &str,
     data: &SecretData,
     side: Side,
-    authorities: &Authorities,
+    authorities: &CaSet,
 ) -> Option<Leaf> {
     pki::in_use(&stored_certificate(data, EntryNames::for_member(side), authorities), holder)
 }
 
 /// Returns the certificate in the client Secret as the planner sees it.
-pub(super) fn observe_client_leaf(data: &SecretData, authorities: &Authorities) -> Option<Leaf> {
+pub(super) fn observe_client_leaf(data: &SecretData, authorities: &CaSet) -> Option<Leaf> {
     pki::in_use(&stored_certificate(data, CLIENT_ENTRIES, authorities), CLIENT)
 }
 

@@ -1,6 +1,6 @@
 //! Manages a cluster's certificates and credentials, which are stored in these Secrets:
 //!
-//! * `<cluster>-peer-ca`, `<cluster>-client-ca`: the peer and client CAs (see [`quorate_pki::Authorities`]).
+//! * `<cluster>-peer-ca`, `<cluster>-client-ca`: the peer and client CAs (see [`quorate_pki::CaSet`]).
 //! * `<cluster>-tls-source`: a copy of the external certificates that are in use (see [`transition`]).
 //! * `<member>-tls`: the files mounted into a member's Pod (see [`quorate_member::guard::protocol`]).
 //! * `<cluster>-client`: a client certificate, its key and the CA bundle.

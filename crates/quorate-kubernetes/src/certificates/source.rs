@@ -3,12 +3,12 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_etcd::{Identity, OperatorIdentity};
-use quorate_pki::{Authorities, Certificate, Issued};
+use quorate_pki::{CaSet, Certificate, Issued};
 use quorate_plan::{
     OPERATOR, Side,
     auth::CLIENT,
     certificates::{CaChange, LeafFacts},
-    transport::{AuthorityId, Listen},
+    transport::{CaId, Listen},
 };
 
 use super::entries::EntryNames;
@@ -18,7 +18,7 @@ use crate::{cache::cached::MemberView, render::SecretData};
 #[derive(Debug, Default)]
 pub(super) struct CertificateSource {
     /// The trusted CAs, the signing CA, and any problem with them.
-    pub(super) authorities: Authorities,
+    pub(super) authorities: CaSet,
     /// The external certificate that all members present. `None` if the operator issues them.
     pub(super) members: Option<(LeafFacts, Issued)>,
     /// The external certificate that clients present. `None` if the operator issues it.
@@ -34,7 +34,7 @@ pub(super) struct CertificateSource {
 
 impl CertificateSource {
     /// Returns a source that consists of managed CAs.
-    pub(super) fn from_authorities(authorities: Authorities) -> Self {
+    pub(super) fn from_authorities(authorities: CaSet) -> Self {
         Self { authorities, ..Self::default() }
     }
 
@@ -87,9 +87,9 @@ impl CertificateSource {
 #[derive(Debug, Default)]
 pub(super) struct MemberTrust {
     /// The CAs that every TLS member trusts, or `None` if no member uses TLS.
-    pub by_all: Option<BTreeSet<AuthorityId>>,
+    pub by_all: Option<BTreeSet<CaId>>,
     /// The CAs that at least one member trusts.
-    pub by_any: BTreeSet<AuthorityId>,
+    pub by_any: BTreeSet<CaId>,
 }
 
 impl MemberTrust {
@@ -108,7 +108,7 @@ impl MemberTrust {
     }
 
     /// Returns whether every member accepts certificates signed by `issuer`.
-    pub(crate) fn all_accept(&self, issuer: &AuthorityId) -> bool {
+    pub(crate) fn all_accept(&self, issuer: &CaId) -> bool {
         self.by_all.as_ref().is_none_or(|trusted| trusted.contains(issuer))
     }
 }

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::Tls;
-use quorate_pki::{self as pki, Authorities, Entries};
+use quorate_pki::{self as pki, CaSet, Entries};
 use quorate_plan::{
     Desired, Side,
     certificates::{CaChange, Source},
-    transport::AuthorityId,
+    transport::CaId,
 };
 
 use super::{
@@ -35,7 +35,7 @@ struct InUse {
     /// Whether `record` holds a copy of an external source. Otherwise the managed CAs are in use.
     is_external: bool,
     /// The managed CAs. They are not read while an external source is both in use and requested.
-    managed: Authorities,
+    managed: CaSet,
     /// `None` if the source is unusable.
     candidate: Option<Candidate>,
 }
@@ -79,7 +79,7 @@ impl ClusterCertificates<'_> {
     pub(super) async fn source(&self, side: Side) -> CertificateSource {
         let source = match Box::pin(self.resolve(side)).await {
             Ok(resolved) => resolved.source,
-            Err(error) => CertificateSource::from_authorities(Authorities::unusable(error.to_string())),
+            Err(error) => CertificateSource::from_authorities(CaSet::unusable(error.to_string())),
         };
         CertificateSource { trust: self.member_trust(side), ..source }
     }
@@ -103,10 +103,10 @@ impl ClusterCertificates<'_> {
     }
 
     /// Lets the CA `id` issue the certificates from now on.
-    pub(crate) async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<(), KubernetesError> {
+    pub(crate) async fn use_authority(&self, side: Side, id: &CaId) -> Result<(), KubernetesError> {
         let Resolved { record, current, requested, .. } = Box::pin(self.resolve(side)).await?;
         let Some(mut record) = record else {
-            return self.change_authorities(side, Authorities::appointing(id)).await;
+            return self.change_authorities(side, CaSet::appointing(id)).await;
         };
 
         // The external source may have changed again since the planner saw it.
@@ -122,10 +122,10 @@ impl ClusterCertificates<'_> {
     }
 
     /// Stops trusting the CA `id`. The key of a managed CA is deleted.
-    pub(crate) async fn drop_authority(&self, side: Side, id: &AuthorityId) -> Result<(), KubernetesError> {
+    pub(crate) async fn drop_authority(&self, side: Side, id: &CaId) -> Result<(), KubernetesError> {
         let Resolved { record, source, .. } = Box::pin(self.resolve(side)).await?;
         let Some(mut record) = record else {
-            return self.change_authorities(side, Authorities::without(id)).await;
+            return self.change_authorities(side, CaSet::without(id)).await;
         };
 
         let is_retiring = source
@@ -215,7 +215,7 @@ impl ClusterCertificates<'_> {
         let copy = record.as_ref().and_then(|record| record.external.as_ref());
         let is_external = copy.is_some();
         let managed = if is_external && self.requests_external(side) {
-            Authorities::default()
+            CaSet::default()
         } else {
             self.authorities(side).await?
         };
@@ -273,7 +273,7 @@ impl ClusterCertificates<'_> {
         &self,
         side: Side,
         record: Option<&SourceRecord>,
-        managed: Authorities,
+        managed: CaSet,
         trust: &MemberTrust,
         now: Timestamp,
     ) -> CertificateSource {
@@ -283,7 +283,7 @@ impl ClusterCertificates<'_> {
             None if is_trusted || !self.requests_external(side) => {
                 CertificateSource::from_authorities(managed)
             }
-            None => CertificateSource::from_authorities(Authorities::default()),
+            None => CertificateSource::from_authorities(CaSet::default()),
         }
     }
 
@@ -319,8 +319,8 @@ impl ClusterCertificates<'_> {
     async fn members_issuers(
         &self,
         side: Side,
-        authorities: &Authorities,
-    ) -> Result<BTreeSet<AuthorityId>, KubernetesError> {
+        authorities: &CaSet,
+    ) -> Result<BTreeSet<CaId>, KubernetesError> {
         let mut issuers = BTreeSet::new();
         for member in self.members().iter().filter(|member| !member.object.spec.discarded) {
             let name = &member.identity.name;
@@ -342,7 +342,7 @@ impl ClusterCertificates<'_> {
         &self,
         side: Side,
         trust: &MemberTrust,
-        managed: &Authorities,
+        managed: &CaSet,
     ) -> Result<Cas, KubernetesError> {
         let mut bundles = vec![managed.bundle()];
         for member in self.members() {

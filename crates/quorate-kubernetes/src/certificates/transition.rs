@@ -9,15 +9,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
-use quorate_pki::{Authorities, Certificate, ExternalCertificate};
-use quorate_plan::{OPERATOR, Side, auth::CLIENT, certificates::CaChange, transport::AuthorityId};
+use quorate_pki::{CaSet, Certificate, ExternalCertificate};
+use quorate_plan::{OPERATOR, Side, auth::CLIENT, certificates::CaChange, transport::CaId};
 use serde::{Deserialize, Serialize};
 
 use super::source::CertificateSource;
 use crate::render::SecretData;
 
 /// CA certificates in PEM.
-pub(super) type Cas = BTreeMap<AuthorityId, String>;
+pub(super) type Cas = BTreeMap<CaId, String>;
 
 /// `ca.crt`, `tls.crt` and `tls.key` from external Secrets. It has no `Debug`, because it holds private keys.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,9 +52,9 @@ pub(super) struct Candidate {
     pub files: Option<ExternalFiles>,
     pub cas: Cas,
     /// The CA of the members' certificates.
-    pub issuer: AuthorityId,
+    pub issuer: CaId,
     /// The CA of the operator's certificate.
-    client_issuer: AuthorityId,
+    client_issuer: CaId,
     /// The operator's etcd user. Empty for peer certificates.
     pub operator: String,
     issues_user_certificates: bool,
@@ -62,7 +62,7 @@ pub(super) struct Candidate {
 
 impl Candidate {
     /// Returns `None` if no managed CA can sign.
-    pub(crate) fn managed(side: Side, authorities: &Authorities) -> Option<Self> {
+    pub(crate) fn managed(side: Side, authorities: &CaSet) -> Option<Self> {
         Some(Self::new(side, authorities, authorities.issuer()?.id().clone(), OPERATOR))
     }
 
@@ -85,7 +85,7 @@ impl Candidate {
         Some(candidate)
     }
 
-    fn new(side: Side, authorities: &Authorities, issuer: AuthorityId, operator: &str) -> Self {
+    fn new(side: Side, authorities: &CaSet, issuer: CaId, operator: &str) -> Self {
         let cas = authorities
             .observed()
             .trusted()
@@ -104,7 +104,7 @@ impl Candidate {
         }
     }
 
-    fn issuers(&self) -> BTreeSet<&AuthorityId> {
+    fn issuers(&self) -> BTreeSet<&CaId> {
         [&self.issuer, &self.client_issuer].into()
     }
 
@@ -142,7 +142,7 @@ pub(super) struct SourceRecord {
     /// All CAs that members and clients should trust.
     pub cas: Cas,
     /// The managed CA among `cas`, once an external source has taken its place.
-    pub former_managed_ca: Option<AuthorityId>,
+    pub former_managed_ca: Option<CaId>,
     /// When a CA was last added, or certificates last began to come from another CA.
     since: Timestamp,
     /// Since when no member has had a certificate from a CA that is being dropped.
@@ -202,7 +202,7 @@ impl SourceRecord {
     pub(crate) fn observe_reissue(
         &mut self,
         change: Option<&mut CaChange>,
-        issuers: &BTreeSet<AuthorityId>,
+        issuers: &BTreeSet<CaId>,
         now: Timestamp,
     ) {
         let earlier = self.reissued.take();
@@ -234,7 +234,7 @@ impl SourceRecord {
 mod tests {
     use std::time::Duration;
 
-    use quorate_pki::{Authority, Request};
+    use quorate_pki::{Ca, Request};
 
     use super::*;
 
@@ -244,13 +244,13 @@ mod tests {
         Timestamp::from_second(1_800_000_000 + 60 * minute).unwrap()
     }
 
-    fn cas<const N: usize>() -> [Authority; N] {
-        std::array::from_fn(|_| Authority::generate("ours", at(0), YEAR).unwrap())
+    fn cas<const N: usize>() -> [Ca; N] {
+        std::array::from_fn(|_| Ca::generate("ours", at(0), YEAR).unwrap())
     }
 
     /// Returns what cert-manager provides if the two certificates come from these CAs.
-    fn issued(server: &Authority, client: &Authority, operator: &str) -> Candidate {
-        let files = |ca: &Authority, name: &str| {
+    fn issued(server: &Ca, client: &Ca, operator: &str) -> Candidate {
+        let files = |ca: &Ca, name: &str| {
             let leaf = ca
                 .issue(&Request { common_name: name.into(), names: Vec::new() }, at(0), YEAR)
                 .unwrap();

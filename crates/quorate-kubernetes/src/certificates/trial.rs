@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 use futures::future::try_join_all;
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_pki::{Authorities, Entries, Issued, Rejection, Request, verify_strictly};
+use quorate_pki::{CaSet, Entries, Issued, Rejection, Request, verify_strictly};
 use quorate_plan::{
     Policy, Side, Sides,
     certificates::{LeafFacts, StoredCertificate},
@@ -89,7 +89,7 @@ pub(super) fn is_urgent(stored: &StoredCertificate, now: Timestamp) -> bool {
 /// Returns a certificate like the one that a member would get: the `external` one, or one that is issued for `request`.
 pub(super) fn sample(
     external: Option<&(LeafFacts, Issued)>,
-    authorities: &Authorities,
+    authorities: &CaSet,
     request: &Request,
     now: Timestamp,
 ) -> Result<String, Rejection> {

@@ -8,7 +8,7 @@ use kube::ResourceExt;
 use quorate_api::{UserPassword, UserSecret};
 use quorate_member::guard::protocol::{CLIENT_PORT, CLIENT_TLS_PORT};
 use quorate_pki::{
-    Authorities, Certificate, Entries, Password, SecretKey, UserCredentials, in_use, stored_certificate,
+    CaSet, Certificate, Entries, Password, SecretKey, UserCredentials, in_use, stored_certificate,
 };
 use quorate_plan::{Policy, Scheme, Side};
 
@@ -69,7 +69,7 @@ pub(crate) enum UserSecretState {
 
 /// The inputs that the Secrets of all users of a cluster share.
 pub(crate) struct UserSource {
-    authorities: Authorities,
+    authorities: CaSet,
     password: Option<Password>,
     endpoints: String,
 }
@@ -257,13 +257,13 @@ mod tests {
     const LIFETIME: Duration = Duration::from_secs(86_400);
 
     fn source(tls: bool) -> UserSource {
-        let entries = Authorities::default().with_another("demo", Timestamp::now(), LIFETIME).unwrap();
+        let entries = CaSet::default().with_another("demo", Timestamp::now(), LIFETIME).unwrap();
         let data = entries
             .into_iter()
             .filter_map(|(name, text)| Some((name, text.filter(|_| tls)?)))
             .collect();
         let password = (!tls).then(Password::generate);
-        UserSource { authorities: Authorities::from_entries(&data), password, endpoints: String::new() }
+        UserSource { authorities: CaSet::from_entries(&data), password, endpoints: String::new() }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use quorate_api::{API_VERSION, KIND};
-use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, Platform, Turn};
+use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, PassPermit, Platform};
 use quorate_plan::{Policy, status::ClusterStatus};
 use quorate_telemetry::{
     health::{Health, PassGuard, Unpublished},
@@ -239,7 +239,7 @@ impl Driver<KubernetesPlatform> for TaskDriver {
     /// The objects of a cluster change in bursts.
     const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
-    async fn begin(&mut self, engine: &Engine<KubernetesPlatform>) -> Turn<Self::Guard> {
+    async fn begin(&mut self, engine: &Engine<KubernetesPlatform>) -> PassPermit<Self::Guard> {
         let slow_poll = self.admit_slow_poll(engine.platform()).await;
 
         let Task { controller, slots, metrics, key, .. } = &self.task;
@@ -253,7 +253,7 @@ impl Driver<KubernetesPlatform> for TaskDriver {
         self.before = engine.status().cloned().map(Box::new);
         self.began_at = Instant::now();
         self.is_published = true;
-        Turn::Run((slot, slow_poll, controller.health.pass(key.to_string())))
+        PassPermit::Run((slot, slow_poll, controller.health.pass(key.to_string())))
     }
 
     fn retry_after(&mut self, error: &PassError<KubernetesError>, failures: u32) -> Option<Duration> {

@@ -11,7 +11,7 @@ use quorate_member::guard::protocol::Phase;
 use quorate_plan::{
     Admission, Change, ClusterId, ConfigurationRecord, Member, MemberConfig, MemberName, PodSettings,
     ProblemKind, Side, SpecProblem, Step, TrialError, World, auth::AuthStore, join::Join,
-    restore::Withdrawal, security, status::ClusterStatus, transport::AuthorityId, version::Minor,
+    restore::Withdrawal, security, status::ClusterStatus, transport::CaId, version::Minor,
 };
 use serde_json::{Value, json};
 
@@ -271,12 +271,12 @@ impl Platform for KubernetesPlatform {
         self.enqueue_members(self.shared.certificates(&cluster).add_authority(side).await)
     }
 
-    async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<(), KubernetesError> {
+    async fn use_authority(&self, side: Side, id: &CaId) -> Result<(), KubernetesError> {
         let cluster = Arc::clone(&self.parsed()?.cluster);
         self.enqueue_members(Box::pin(self.shared.certificates(&cluster).use_authority(side, id)).await)
     }
 
-    async fn drop_authority(&self, side: Side, id: &AuthorityId) -> Result<(), KubernetesError> {
+    async fn drop_authority(&self, side: Side, id: &CaId) -> Result<(), KubernetesError> {
         let cluster = Arc::clone(&self.parsed()?.cluster);
         self.enqueue_members(Box::pin(self.shared.certificates(&cluster).drop_authority(side, id)).await)
     }

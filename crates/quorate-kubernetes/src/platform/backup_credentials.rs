@@ -8,7 +8,7 @@ use serde_json::json;
 use tracing::info;
 
 use super::{
-    backup_query::{Asker, BackupQuery, CredentialsFetch},
+    backup_query::{BackupQuery, CredentialsFetch, QueryContext},
     cluster::KubernetesPlatform,
     formed::{formed, parse_own_annotation},
 };
@@ -21,7 +21,7 @@ impl KubernetesPlatform {
     }
 
     /// Continues to read the credentials, if the cluster is about to get its first members and its backup may have any.
-    pub(super) async fn ensure_backup_credentials(&self, asker: &Asker<'_>) {
+    pub(super) async fn ensure_backup_credentials(&self, asker: &QueryContext<'_>) {
         let cluster = asker.cluster;
         let is_needed = self.needs_version(cluster) || self.may_need_credentials(cluster);
         let mut previous = self.backup_credentials.lock().take();
@@ -59,7 +59,7 @@ impl KubernetesPlatform {
     }
 
     /// Takes the next step, and returns the reason to wait. The version takes effect in the next reconcile pass.
-    async fn record_version(&self, query: &mut BackupQuery, asker: &Asker<'_>) -> String {
+    async fn record_version(&self, query: &mut BackupQuery, asker: &QueryContext<'_>) -> String {
         let version = match query.ask(asker, Question::Version).await {
             Ok(version) => version,
             Err(reason) => return reason,
@@ -95,10 +95,10 @@ impl KubernetesPlatform {
     async fn import_credentials(
         &self,
         fetch: &mut CredentialsFetch,
-        asker: &Asker<'_>,
+        asker: &QueryContext<'_>,
     ) -> Result<(), String> {
         let CredentialsFetch { query, receiver, .. } = fetch;
-        let Asker { cluster, desired, .. } = asker;
+        let QueryContext { cluster, desired, .. } = asker;
 
         let certificates = self.shared.certificates(cluster);
         let is_anything_missing = match formed(cluster) {

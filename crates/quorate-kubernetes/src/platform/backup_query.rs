@@ -36,7 +36,7 @@ pub(super) struct BackupQuery {
 }
 
 /// The cluster that asks.
-pub(super) struct Asker<'a> {
+pub(super) struct QueryContext<'a> {
     pub objects: &'a ClusterObjects,
     pub cluster: &'a EtcdCluster,
     pub desired: &'a Desired,
@@ -73,7 +73,11 @@ impl BackupQuery {
     }
 
     /// Takes the next step, and returns the Pod's answer. Returns the reason to wait as the error.
-    pub(crate) async fn ask(&mut self, asker: &Asker<'_>, question: Question) -> Result<String, String> {
+    pub(crate) async fn ask(
+        &mut self,
+        asker: &QueryContext<'_>,
+        question: Question,
+    ) -> Result<String, String> {
         if let Some((failed_at, reason)) = &self.failure
             && failed_at.elapsed() < RETRY_INTERVAL
         {
@@ -131,7 +135,7 @@ impl BackupQuery {
     }
 }
 
-impl Asker<'_> {
+impl QueryContext<'_> {
     async fn create_pod(&self, question: Question) -> Result<Pod, String> {
         let cluster = self.cluster;
 

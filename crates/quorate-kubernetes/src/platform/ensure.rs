@@ -7,7 +7,7 @@ use quorate_api::EtcdCluster;
 use quorate_plan::{Desired, SpecProblem, transport::Listen};
 
 use super::{
-    backup_query::Asker, cluster::KubernetesPlatform, desired::sources, effective::EffectiveCluster,
+    backup_query::QueryContext, cluster::KubernetesPlatform, desired::sources, effective::EffectiveCluster,
     formed::formed, parsed::ParsedCluster, velero,
 };
 use crate::{
@@ -100,7 +100,7 @@ impl KubernetesPlatform {
 
     async fn ensure_backup_queries(&self, cluster: &EtcdCluster, desired: &Desired) {
         let context = self.shared.render_context(&self.objects.namespace);
-        let asker = Asker { objects: &self.objects, cluster, desired, context };
+        let asker = QueryContext { objects: &self.objects, cluster, desired, context };
 
         self.ensure_backup_credentials(&asker).await;
         self.ensure_backup_revision(&asker).await;

@@ -9,7 +9,7 @@ use std::{
 use jiff::Timestamp;
 use quorate_backup::timeline::Lineage;
 use quorate_etcd::{
-    IdleStream, PATIENCE,
+    IdleStream, SLOW_PEER_TIMEOUT,
     http::{Http, Reply},
 };
 use quorate_member::guard::protocol::{
@@ -239,7 +239,7 @@ impl Guards {
             .ok_or_else(|| GuardError::NoAddress(name.to_owned()))?;
         let reply = self
             .one_shot
-            .post(&format!("{}/{path}", url(Scheme::Http, address, GUARD_PORT)), uid, body, PATIENCE)
+            .post(&format!("{}/{path}", url(Scheme::Http, address, GUARD_PORT)), uid, body, SLOW_PEER_TIMEOUT)
             .await
             .map_err(|source| GuardError::NoResponse { member: name.to_owned(), source })?;
 

@@ -13,7 +13,7 @@ use serde_json::json;
 use tracing::warn;
 
 use super::{
-    backup_query::{Asker, BackupQuery, RevisionFetch},
+    backup_query::{BackupQuery, QueryContext, RevisionFetch},
     cluster::KubernetesPlatform,
     formed::formed,
 };
@@ -57,7 +57,7 @@ impl KubernetesPlatform {
     }
 
     /// Continues to read how far the backups reach, if the PVCs have to be compared with them.
-    pub(super) async fn ensure_backup_revision(&self, asker: &Asker<'_>) {
+    pub(super) async fn ensure_backup_revision(&self, asker: &QueryContext<'_>) {
         let cluster = asker.cluster;
         // One Pod at a time, because the store may be a volume that only one node can mount.
         let is_needed = self.compares_with_backups(cluster) && self.awaited_credentials().is_none();
@@ -180,7 +180,7 @@ impl KubernetesPlatform {
     }
 }
 
-async fn read_revision(query: &mut BackupQuery, asker: &Asker<'_>) -> Result<i64, String> {
+async fn read_revision(query: &mut BackupQuery, asker: &QueryContext<'_>) -> Result<i64, String> {
     let message = query.ask(asker, Question::NewestRevision).await?;
     message
         .parse()

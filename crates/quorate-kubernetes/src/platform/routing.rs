@@ -76,7 +76,7 @@ fn is_down_with_its_node(world: &World, member: &Member) -> bool {
         .hosts
         .iter()
         .any(|host| host.name == member.node && host.problem.is_some());
-    let is_silent = member.report.is_none() && !member.supervisor_responded;
+    let is_unresponsive = member.report.is_none() && !member.supervisor_responded;
 
-    has_node_failed && is_silent
+    has_node_failed && is_unresponsive
 }

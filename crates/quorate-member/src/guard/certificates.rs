@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::Path, sync::Arc};
 use jiff::Timestamp;
 use quorate_etcd::{Credentials, Identity};
 use quorate_pki::{Certificate, SecretKey, bundle, first_expiring_ca};
-use quorate_plan::{Side, Sides, transport::AuthorityId};
+use quorate_plan::{Side, Sides, transport::CaId};
 use rustls::{ClientConfig, pki_types::ServerName};
 
 use super::{
@@ -89,7 +89,7 @@ fn read(files: &CertificateFiles) -> Result<Identity, String> {
 ///
 /// # Errors
 /// Returns why a guard would not start etcd with them.
-pub fn validate(identity: &Identity, trust: &BTreeSet<AuthorityId>, now: Timestamp) -> Result<(), String> {
+pub fn validate(identity: &Identity, trust: &BTreeSet<CaId>, now: Timestamp) -> Result<(), String> {
     let authorities = bundle(&identity.authorities).map_err(|error| error.to_string())?;
     let missing: Vec<_> = trust
         .iter()
@@ -123,7 +123,7 @@ pub fn validate(identity: &Identity, trust: &BTreeSet<AuthorityId>, now: Timesta
 
 #[cfg(test)]
 mod tests {
-    use quorate_pki::{Authority, Request};
+    use quorate_pki::{Ca, Request};
 
     use super::*;
 
@@ -135,12 +135,12 @@ mod tests {
 
     #[test]
     fn etcd_is_not_started_with_invalid_certificates() {
-        let [old, new] = ["old", "new"].map(|name| Authority::generate(name, now(), 10 * YEAR).unwrap());
+        let [old, new] = ["old", "new"].map(|name| Ca::generate(name, now(), 10 * YEAR).unwrap());
         let request = Request { common_name: "demo-a".into(), names: vec!["demo-a.demo-peers".into()] };
         let leaf = old.issue(&request, now(), YEAR).unwrap();
         let other = old.issue(&request, now(), YEAR).unwrap();
         let both = [old.certificate(), new.certificate()].concat();
-        let message = |change: &dyn Fn(&mut Identity), trust: &[&Authority], at: Timestamp| {
+        let message = |change: &dyn Fn(&mut Identity), trust: &[&Ca], at: Timestamp| {
             let mut identity = Identity {
                 certificate: leaf.certificate.clone(),
                 key: leaf.key.clone(),
@@ -151,7 +151,7 @@ mod tests {
                 .err()
                 .unwrap_or_default()
         };
-        let only = |authority: &Authority| {
+        let only = |authority: &Ca| {
             let text = authority.certificate().to_owned();
             move |identity: &mut Identity| identity.authorities.clone_from(&text)
         };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::{StreamExt, stream::FuturesUnordered};
-use quorate_etcd::{Credentials, Endpoint, MemberClient, PATIENCE, PeerMember, http::Http};
+use quorate_etcd::{Credentials, Endpoint, MemberClient, PeerMember, SLOW_PEER_TIMEOUT, http::Http};
 use quorate_plan::{MemberId, Report, Scheme};
 use tokio::time::{Instant, timeout_at};
 
@@ -43,7 +43,7 @@ async fn try_transfer(http: &Http, addresses: &Addresses) -> Result<Option<Membe
     }
 
     let reply = http
-        .get(&members_url, PATIENCE)
+        .get(&members_url, SLOW_PEER_TIMEOUT)
         .await
         .map_err(|error| format!("{members_url}: {error}"))?;
     let list = PeerMember::list(&reply.body).map_err(|error| format!("{members_url}: {error}"))?;

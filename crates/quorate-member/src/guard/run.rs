@@ -54,7 +54,7 @@ pub struct Setup {
     /// The mount point of the member's volume.
     pub volume: PathBuf,
     /// The directory that lasts as long as the Pod.
-    pub pod_folder: PathBuf,
+    pub pod_dir: PathBuf,
     /// The directory of the member's certificates.
     pub certificates: PathBuf,
     /// The address of the guard's HTTP server.
@@ -105,8 +105,7 @@ pub(super) struct Guard {
 /// # Errors
 /// Fails if the guard cannot listen, or cannot run or supervise etcd.
 pub async fn run(setup: Setup) -> Result<u8, GuardError> {
-    let Setup { assignment, etcd, volume, pod_folder: pod_dir, certificates, listen: address, addresses } =
-        setup;
+    let Setup { assignment, etcd, volume, pod_dir, certificates, listen: address, addresses } = setup;
 
     let mut signals = StopSignals::listen().map_err(GuardError::Signals)?;
     let listen_error = |source| GuardError::Listen(address, source);

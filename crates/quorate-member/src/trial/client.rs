@@ -8,7 +8,7 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_etcd::{
-    Credentials, Endpoint, Failure, Key, MemberClient, PATIENCE, handshake_alert, http::Http,
+    Credentials, Endpoint, Failure, Key, MemberClient, SLOW_PEER_TIMEOUT, handshake_alert, http::Http,
 };
 use quorate_plan::TrialError;
 use rustls::{AlertDescription, ClientConfig};
@@ -35,7 +35,7 @@ pub(super) async fn until_serving(
     let http = http_client(&clients.any_version);
 
     let readyz = format!("{metrics_url}/readyz");
-    while EtcdReadiness::probe(&http, &readyz, PATIENCE).await != EtcdReadiness::Serves {
+    while EtcdReadiness::probe(&http, &readyz, SLOW_PEER_TIMEOUT).await != EtcdReadiness::Serves {
         sleep(POLL_INTERVAL).await;
     }
 
@@ -45,7 +45,7 @@ pub(super) async fn until_serving(
         sleep(POLL_INTERVAL).await;
     }
 
-    while http.get(&format!("{peer_url}/version"), PATIENCE).await.is_err() {
+    while http.get(&format!("{peer_url}/version"), SLOW_PEER_TIMEOUT).await.is_err() {
         check_alert(handshake_alert(peer_url, Arc::clone(&clients.any_version)).await, "peers")?;
         sleep(POLL_INTERVAL).await;
     }

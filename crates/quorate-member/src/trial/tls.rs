@@ -10,7 +10,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_pki::{Authority, Certificate, Issued, PkiError, Request, SecretKey};
+use quorate_pki::{Ca, Certificate, Issued, PkiError, Request, SecretKey};
 use quorate_plan::Side;
 use rustls::{
     ALL_VERSIONS, ClientConfig, DigitallySignedStruct, SignatureAlgorithm, SignatureScheme,
@@ -85,11 +85,11 @@ pub(super) struct Clients {
 }
 
 /// The CA of one trial. Its key stays in memory.
-pub(super) struct TrialCa(Authority);
+pub(super) struct TrialCa(Ca);
 
 impl TrialCa {
     pub(super) fn generate() -> Result<Self, TlsError> {
-        Ok(Self(Authority::generate("trial CA", Timestamp::UNIX_EPOCH, LIFETIME)?))
+        Ok(Self(Ca::generate("trial CA", Timestamp::UNIX_EPOCH, LIFETIME)?))
     }
 
     /// Writes the files for one side into `dir`, and returns etcd's flags for them.

@@ -2,7 +2,7 @@
 
 use crate::{
     view::{ListedMember, View},
-    world::{Admission, ClusterState, Listed, Member, Peer},
+    world::{Admission, ClusterState, Member, MemberListEntry, Peer},
 };
 
 /// Returns whether a learner's initial member list is missing or out of date. etcd refuses to start with a
@@ -34,7 +34,7 @@ pub(crate) fn admission_due(view: &View<'_>, entry: &ListedMember<'_>, member: &
 /// Returns the `--initial-cluster` entries of a member, one for each peer URL. etcd compares only the URLs
 /// with its member list, and accepts any unique name.
 fn initial_cluster_entries(entry: &ListedMember<'_>) -> Vec<Peer> {
-    let Listed { id, name, peer_urls, .. } = entry.listed;
+    let MemberListEntry { id, name, peer_urls, .. } = entry.listed;
     let name = entry.member.map_or(name, |member| &member.name.0);
     let name = if name.is_empty() || entry.source_member.is_some() {
         id.to_string()

@@ -11,7 +11,7 @@ pub use self::{
 
 /// What is left of a cluster that has lost its quorum.
 #[derive(Debug)]
-pub struct Remains<Data> {
+pub struct RecoveryInputs<Data> {
     /// The members that may have usable data.
     pub survivors: Vec<Survivor<Data>>,
     /// A description of each lost member.

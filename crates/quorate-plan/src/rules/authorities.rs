@@ -14,7 +14,7 @@ use jiff::Timestamp;
 
 use crate::{
     auth::{AuthChange, CLIENT, ROOT, role_of},
-    certificates::{Authority, CaChange, Certificates, Source, awaited, renewal},
+    certificates::{Ca, CaChange, Certificates, Source, awaited, renewal},
     changes::{first_certificates, template},
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
     step::Step,
@@ -227,7 +227,7 @@ fn delete_client_user(world: &World) -> Vec<Step> {
 }
 
 /// Returns why the issuing CA must be rotated, or `None` if it need not be.
-fn rotation_reason(world: &World, newest: &Authority, now: Timestamp) -> Option<String> {
+fn rotation_reason(world: &World, newest: &Ca, now: Timestamp) -> Option<String> {
     if let Some(valid) = awaited(newest.since, now) {
         return Some(format!(
             "it is not valid before {valid:.0}, because it was created while a clock was ahead"
@@ -245,7 +245,7 @@ fn rotation_reason(world: &World, newest: &Authority, now: Timestamp) -> Option<
 }
 
 /// Returns whether there is a rotation request that the newest CA does not satisfy.
-fn has_open_request(world: &World, newest: &Authority, now: Timestamp) -> bool {
+fn has_open_request(world: &World, newest: &Ca, now: Timestamp) -> bool {
     let Some(requested_at) = world.desired.rotate else {
         return false;
     };

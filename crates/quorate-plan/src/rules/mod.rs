@@ -414,7 +414,7 @@ pub const RULES: &[Rule] = &[
 
 /// A decision, and the rule that made it.
 #[derive(Debug)]
-pub struct Ruling {
+pub struct RuleDecision {
     /// The rule that applied, or `None` if the cluster matches the spec.
     pub rule: Option<&'static Rule>,
     /// The next action.
@@ -422,15 +422,19 @@ pub struct Ruling {
 }
 
 /// Evaluates [`RULES`] and returns the decision with the rule that made it.
-pub fn apply_rules(world: &World, now: Timestamp) -> Ruling {
+pub fn apply_rules(world: &World, now: Timestamp) -> RuleDecision {
     apply(RULES.iter(), world, now)
 }
 
 /// Evaluates `rules` in order.
-pub(crate) fn apply(rules: impl Iterator<Item = &'static Rule>, world: &World, now: Timestamp) -> Ruling {
+pub(crate) fn apply(
+    rules: impl Iterator<Item = &'static Rule>,
+    world: &World,
+    now: Timestamp,
+) -> RuleDecision {
     let view = confirmed_view(world, now);
 
-    let mut ruling = Ruling { rule: None, decision: Decision::Settled };
+    let mut ruling = RuleDecision { rule: None, decision: Decision::Settled };
     for rule in rules {
         let may_decide = match (ruling.rule.map(|winner| &winner.decide), &rule.decide) {
             (None, _) | (_, Last(_)) => true,
@@ -438,7 +442,7 @@ pub(crate) fn apply(rules: impl Iterator<Item = &'static Rule>, world: &World, n
             (Some(_), _) => false,
         };
         if may_decide && let Some(decision) = rule.evaluate(world, view.as_ref(), now, &ruling.decision) {
-            ruling = Ruling { rule: Some(rule), decision };
+            ruling = RuleDecision { rule: Some(rule), decision };
         }
     }
 

@@ -14,7 +14,7 @@ use crate::{
     quorum::quorum,
     restore, space,
     view::View,
-    world::{Listed, Member, Membership, PlatformKind, World},
+    world::{Member, MemberListEntry, Membership, PlatformKind, World},
 };
 
 /// Waits for quorum, with a reason that explains the outage.
@@ -77,7 +77,7 @@ pub(crate) fn kind(world: &World, voters: &Voters<'_>) -> Outage {
 }
 
 /// Describes the outage and what to do about it, for the status and the CLI.
-pub(crate) fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> String {
+pub(crate) fn explain(world: &World, reason: &str, unconfirmed_members: &[MemberListEntry]) -> String {
     if let Some(join) = world.record.open_join() {
         let old = join.endpoints.join(", ");
         return format!(
@@ -128,7 +128,7 @@ fn describe(world: &World, kind: Outage, voters: &Voters<'_>, reason: &str) -> S
             let details = [
                 stopped_voters(world, voters),
                 unreachable_voters(world, voters),
-                silent_machines(world, voters),
+                unreachable_machines(world, voters),
             ]
             .concat();
             format!("quorum lost: {known} and {needed} are needed{details}")
@@ -142,10 +142,10 @@ fn describe(world: &World, kind: Outage, voters: &Voters<'_>, reason: &str) -> S
         Outage::Unreachable => format!(
             "cannot tell whether the cluster is serving: {reason}; if this lasts, check that the members' machines \
              are up, and that NetworkPolicies and firewalls let Quorate and the members reach each other{}",
-            silent_machines(world, voters)
+            unreachable_machines(world, voters)
         ),
         Outage::NoLeader => {
-            let mut details = unreachable_voters(world, voters) + &silent_machines(world, voters);
+            let mut details = unreachable_voters(world, voters) + &unreachable_machines(world, voters);
             if details.is_empty() && voters.count > 1 {
                 details = format!("; if this lasts, {}", start::network_advice(world));
             }
@@ -226,7 +226,7 @@ fn unreachable_voters(world: &World, voters: &Voters<'_>) -> String {
 }
 
 /// Names the silent machines and, if no quorum is possible without them, the way out.
-fn silent_machines(world: &World, voters: &Voters<'_>) -> String {
+fn unreachable_machines(world: &World, voters: &Voters<'_>) -> String {
     let silent: Vec<_> = voters
         .unobserved
         .iter()

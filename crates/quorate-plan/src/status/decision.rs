@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Decision, Ruling, WaitingOn};
+use crate::{Decision, RuleDecision, WaitingOn};
 
 /// A decision to act or to wait.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -22,7 +22,7 @@ pub struct DecisionStatus {
 
 impl DecisionStatus {
     /// Returns `None` if the cluster matches the spec.
-    pub fn from_ruling(Ruling { rule, decision }: &Ruling) -> Option<Self> {
+    pub fn from_ruling(RuleDecision { rule, decision }: &RuleDecision) -> Option<Self> {
         if *decision == Decision::Settled {
             return None;
         }

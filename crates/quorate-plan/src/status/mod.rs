@@ -36,7 +36,7 @@ pub use self::{
     unobserved::{MAX_AGE, after_failed_pass, unobserved, with_age},
 };
 use super::{
-    Decision, Member, MemberName, Membership, Ruling, Side, World, backups::VerifiedBackup,
+    Decision, Member, MemberName, Membership, RuleDecision, Side, World, backups::VerifiedBackup,
     certificates::Source, changes::roll, divergence::Outcome, join::Join, rules::authorities, view::View,
 };
 
@@ -253,7 +253,7 @@ impl ClusterStatus {
     }
 
     /// Adds what the reconciler reports about its own ruling. [`describe`] leaves that out, because commands call it too.
-    pub fn add_ruling(&mut self, world: &World, ruling: &Ruling, now: Timestamp) {
+    pub fn add_ruling(&mut self, world: &World, ruling: &RuleDecision, now: Timestamp) {
         self.decision = DecisionStatus::from_ruling(ruling);
         self.losses = LossesStatus::from_world(world);
         self.rejections = rejections::all(world, &ruling.decision, now);

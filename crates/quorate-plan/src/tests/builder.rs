@@ -2,8 +2,8 @@
 
 pub(crate) use crate::fixtures::*;
 use crate::{
-    Contents, Decision, Draining, Drift, DriftCause, Listed, Member, MemberId, Membership, PeerDomain,
-    PlatformKind, Process, Step, Trial, World,
+    Contents, Decision, Draining, Drift, DriftCause, Member, MemberId, MemberListEntry, Membership,
+    PeerDomain, PlatformKind, Process, Step, Trial, World,
     changes::obstacles,
     decide,
     divergence::Outcome,
@@ -84,7 +84,7 @@ impl World {
         })
     }
 
-    pub fn list(&mut self) -> &mut Vec<Listed> {
+    pub fn list(&mut self) -> &mut Vec<MemberListEntry> {
         match &mut self.membership {
             Membership::Known(list) => list,
             Membership::Unknown { unconfirmed_members, .. } => unconfirmed_members,

@@ -1,7 +1,7 @@
 //! Adding a member: it is reserved, added as a learner, and promoted.
 
 use super::builder::*;
-use crate::{Admission, ClusterState, Data, Listed, Member, MemberId, Process, Step, World};
+use crate::{Admission, ClusterState, Data, Member, MemberId, MemberListEntry, Process, Step, World};
 
 fn lagging(world: World, applied: u64) -> World {
     world.change(4, |member| member.report.as_mut().unwrap().applied_index = applied)
@@ -152,7 +152,7 @@ fn nothing_joins_or_leaves_while_members_differ() {
 
 /// Simulates a manual `etcdctl member add`.
 fn with_unmanaged_member(world: World, learner: bool) -> World {
-    let listed = Listed {
+    let listed = MemberListEntry {
         id: MemberId(99),
         name: String::new(),
         peer_urls: vec!["http://10.0.0.9:2380".into()],

@@ -2,7 +2,7 @@
 
 use super::builder::*;
 use crate::{
-    OldMember, Sides, World,
+    Sides, SourceMember, World,
     join::{
         Join,
         JoinPhase::{self, Joining, Retiring},
@@ -16,7 +16,7 @@ fn joined(old: u64, new: u64, phase: JoinPhase, request: Option<JoinRequest>) ->
     cluster(old + new, 3).with(|world| {
         let responses = world.members.drain(..old as usize);
         world.source_members = responses
-            .map(|member| OldMember {
+            .map(|member| SourceMember {
                 client_url: member.client_url,
                 report: member.report,
                 misses_learner: false,

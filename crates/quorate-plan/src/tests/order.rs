@@ -7,8 +7,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{builder::*, replacing, trust::*};
 use crate::{
-    ClusterSize, Decision, InPlaceChange, Listed, Member, MemberId, MissingRole, OldMember, PlatformKind,
-    Process, RULES, Report, Rule, Sides, World, apply_rules,
+    ClusterSize, Decision, InPlaceChange, Member, MemberId, MemberListEntry, MissingRole, PlatformKind,
+    Process, RULES, Report, Rule, Sides, SourceMember, World, apply_rules,
     auth::{AccessLevel, AuthStore, Permission, REVOKED, role_of},
     auth_changes,
     divergence::Outcome,
@@ -189,10 +189,11 @@ fn fragmented(world: World, serial: u64) -> World {
 fn migrating(world: World, phase: JoinPhase, request: JoinRequest) -> World {
     world.with(|world| {
         if world.source_members.is_empty() {
-            world.list().push(Listed { name: "old".into(), ..listed(9) });
+            world.list().push(MemberListEntry { name: "old".into(), ..listed(9) });
         }
         let report = Some(report(9, Some(1)));
-        world.source_members = vec![OldMember { client_url: String::new(), report, misses_learner: false }];
+        world.source_members =
+            vec![SourceMember { client_url: String::new(), report, misses_learner: false }];
         world.desired.join_request = Some(request);
         world.record.join = Some(Box::new(Join {
             cluster_id: CLUSTER,

@@ -6,15 +6,15 @@ use proptest::{option, prelude::*};
 
 use super::{builder::*, trust::*};
 use crate::{
-    Admission, ClusterId, ClusterState, Contents, Data, Decision, Draining, Listed, Member, MemberId,
-    Membership, Process, Report, Scheme, Side, Sides, Step, Transport, World,
+    Admission, ClusterId, ClusterState, Contents, Data, Decision, Draining, Member, MemberId,
+    MemberListEntry, Membership, Process, Report, Scheme, Side, Sides, Step, Transport, World,
     certificates::{Certificates, Source},
     decide,
     divergence::Outcome,
     evidence::Integrity,
     quorum,
     status::describe,
-    transport::{AuthorityId, Channel, Listen},
+    transport::{CaId, Channel, Listen},
 };
 
 fn arb_process() -> impl Strategy<Value = Process> {
@@ -41,7 +41,7 @@ fn arb_report(serial: u64) -> impl Strategy<Value = Report> {
     )
 }
 
-fn arb_trust() -> impl Strategy<Value = BTreeSet<AuthorityId>> {
+fn arb_trust() -> impl Strategy<Value = BTreeSet<CaId>> {
     prop::collection::btree_set(prop::sample::select(vec![id("a"), id("b"), id("c")]), 0..3)
 }
 
@@ -120,20 +120,22 @@ fn bare_member(serial: u64) -> impl Strategy<Value = Member> {
     )
 }
 
-fn arb_listed(serial: u64) -> impl Strategy<Value = Listed> {
+fn arb_listed(serial: u64) -> impl Strategy<Value = MemberListEntry> {
     let chances = (prop::bool::weighted(0.1), prop::bool::weighted(0.1), prop::bool::weighted(0.4));
     chances.prop_map(move |(learner, unnamed, https)| {
         let known = listed(serial);
         let scheme = if https { Scheme::Https } else { Scheme::Http };
         let name = if unnamed { String::new() } else { known.name.clone() };
-        Listed { learner, name, peer_urls: vec![peer_url(serial, scheme)], ..known }
+        MemberListEntry { learner, name, peer_urls: vec![peer_url(serial, scheme)], ..known }
     })
 }
 
 /// Gives an unstarted entry the peer URL that its member listens on, because only that URL identifies it.
-fn with_peer_url(listed: Listed, one: Option<&Member>) -> Listed {
+fn with_peer_url(listed: MemberListEntry, one: Option<&Member>) -> MemberListEntry {
     match one {
-        Some(one) if listed.name.is_empty() => Listed { peer_urls: vec![one.peer_url.clone()], ..listed },
+        Some(one) if listed.name.is_empty() => {
+            MemberListEntry { peer_urls: vec![one.peer_url.clone()], ..listed }
+        }
         _ => listed,
     }
 }
@@ -178,7 +180,7 @@ fn arb_world() -> impl Strategy<Value = World> {
     })
 }
 
-fn listed_of<'a>(world: &'a World, member: &Member) -> Option<&'a Listed> {
+fn listed_of<'a>(world: &'a World, member: &Member) -> Option<&'a MemberListEntry> {
     let Membership::Known(list) = &world.membership else {
         return None;
     };
@@ -186,7 +188,7 @@ fn listed_of<'a>(world: &'a World, member: &Member) -> Option<&'a Listed> {
 }
 
 /// Returns whether a voter is serving and has its data.
-fn healthy(world: &World, listed: &Listed) -> bool {
+fn healthy(world: &World, listed: &MemberListEntry) -> bool {
     let is_listed = |member: &&Member| member.name == name(listed.id.0);
     world.members.iter().find(is_listed).is_some_and(|member| {
         let ready = |report: &Report| report.ready && report.cluster_id == ClusterId(0xc1);
@@ -225,7 +227,7 @@ proptest! {
             _ => false,
         };
         prop_assert!(steps.iter().filter(disrupts).count() <= 1, "{:?}", steps);
-        let known: &[Listed] = match &world.membership {
+        let known: &[MemberListEntry] = match &world.membership {
             Membership::Known(list) => list,
             Membership::Unknown { .. } => &[],
         };

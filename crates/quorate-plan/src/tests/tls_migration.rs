@@ -3,7 +3,7 @@
 
 use super::{builder::*, trust::*};
 use crate::{
-    Decision, Listed, Membership, Scheme, Step, World,
+    Decision, MemberListEntry, Membership, Scheme, Step, World,
     certificates::Source,
     rules::peer_urls,
     tls_migration,
@@ -218,10 +218,10 @@ fn a_learner_gets_the_peer_urls_of_the_member_list() {
     let world = tls_requested().all(Both).https([2]).with(|world| {
         world.desired.size = crate::ClusterSize::new(5).unwrap();
         world.members.push(crate::Member { created: ago(1), ..reserved_member(4) });
-        let listed = Listed { learner: true, name: String::new(), ..listed(4) };
+        let listed = MemberListEntry { learner: true, name: String::new(), ..listed(4) };
         world
             .list()
-            .push(Listed { peer_urls: vec![peer_url(4, Scheme::Https)], ..listed });
+            .push(MemberListEntry { peer_urls: vec![peer_url(4, Scheme::Https)], ..listed });
     });
     let world = world.change(4, |member| listens(member, Both, &["1a2b"]));
     let decision = world.decide();

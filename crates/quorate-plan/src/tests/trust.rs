@@ -3,17 +3,17 @@
 use super::builder::*;
 use crate::{
     Decision, Draining, Member, MemberTemplate, Scheme, Side, Step, Transport, World,
-    certificates::{Authority, Certificates, Leaf, Source},
-    transport::{AuthorityId, Channel, Listen},
+    certificates::{Ca, Certificates, Leaf, Source},
+    transport::{CaId, Channel, Listen},
 };
 
-pub(crate) fn id(name: &str) -> AuthorityId {
-    AuthorityId(name.to_owned())
+pub(crate) fn id(name: &str) -> CaId {
+    CaId(name.to_owned())
 }
 
 /// Returns a CA that was created `seconds` ago and is valid for another million seconds.
-pub(crate) fn authority(name: &str, seconds: i64) -> Authority {
-    Authority { id: id(name), since: ago(seconds), until: second(NOW + 1_000_000) }
+pub(crate) fn authority(name: &str, seconds: i64) -> Ca {
+    Ca { id: id(name), since: ago(seconds), until: second(NOW + 1_000_000) }
 }
 
 pub(crate) fn leaf(holder: &str, issuer: &str, seconds: i64) -> Leaf {

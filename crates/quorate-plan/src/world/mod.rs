@@ -41,7 +41,7 @@ pub use self::{
     former::{BackupReach, FormerCluster},
     member::{Admission, ClusterState, Draining, Member, Peer, Process},
     record::{Record, SecurityRecord},
-    report::{Listed, Membership, OldMember, Report},
+    report::{MemberListEntry, Membership, Report, SourceMember},
     resources::{Eviction, Resources, Shortage, Space, Stall},
     time::{CLOCKS_DIFFER, elapsed},
     trials::{Change, Trial, TrialError, Trials},
@@ -57,7 +57,7 @@ use super::{
     name::MemberName,
     policy::Policy,
     probe_errors::{MissingRole, ProbeError},
-    transport::{AuthorityId, PeerDomain, Sides},
+    transport::{CaId, PeerDomain, Sides},
     version::{self, EtcdVersion, Minor, TransitionError},
 };
 
@@ -79,7 +79,7 @@ pub struct World {
     /// The members that exist on the platform, whether or not etcd lists them.
     pub members: Vec<Member>,
     /// The source members, during a migration.
-    pub source_members: Vec<OldMember>,
+    pub source_members: Vec<SourceMember>,
     /// The running members that did not report their status in this pass.
     pub unresponsive: BTreeMap<MemberName, ProbeError>,
     /// Set if etcd authentication is enabled and the operator lacks the `root` role.
@@ -106,7 +106,7 @@ pub struct World {
     /// The peer and client certificates.
     pub certificates: Sides<Certificates>,
     /// The CAs that the user supplied on hosts, while a rotation replaces them.
-    pub user_cas: BTreeSet<AuthorityId>,
+    pub user_cas: BTreeSet<CaId>,
     /// The last comparison of the members' data, if any.
     pub divergence: Option<Divergence>,
     /// Whether a comparison is running, during which one voter after another applies no writes.
@@ -166,7 +166,7 @@ impl World {
     }
 
     /// Returns whether a CA comes from the user or from the source cluster of a migration. Such a CA may issue any name.
-    pub(crate) fn is_imported_ca(&self, ca: &AuthorityId) -> bool {
+    pub(crate) fn is_imported_ca(&self, ca: &CaId) -> bool {
         self.user_cas.contains(ca)
             || self.record.join.as_ref().is_some_and(|join| join.authorities.contains(ca))
     }

@@ -49,20 +49,20 @@ pub struct Report {
 #[derive(Debug, Clone)]
 pub enum Membership {
     /// The list was read linearizably from the recorded cluster.
-    Known(Vec<Listed>),
+    Known(Vec<MemberListEntry>),
     /// No quorum confirmed the list.
     Unknown {
         /// The error message.
         reason: String,
         /// The list that a member returned without quorum. It is only displayed, and never used for
         /// membership changes.
-        unconfirmed_members: Vec<Listed>,
+        unconfirmed_members: Vec<MemberListEntry>,
     },
 }
 
 /// An entry of etcd's member list.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listed {
+pub struct MemberListEntry {
     /// The member ID.
     pub id: MemberId,
     /// The member name. Empty until the member's first start.
@@ -73,7 +73,7 @@ pub struct Listed {
     pub learner: bool,
 }
 
-impl Listed {
+impl MemberListEntry {
     /// Returns whether the name, or the host of a peer URL, has the form of a member name of `cluster`.
     pub fn is_named_for(&self, cluster: &str) -> bool {
         let hosts = self
@@ -86,7 +86,7 @@ impl Listed {
 
 /// A source member of a migration, which Quorate does not run.
 #[derive(Debug, Clone)]
-pub struct OldMember {
+pub struct SourceMember {
     /// The URL at which the member is queried.
     pub client_url: String,
     /// The status that the member reported, if it responded in this pass.

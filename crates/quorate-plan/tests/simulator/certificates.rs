@@ -5,10 +5,8 @@
 
 use quorate_plan::{
     Scheme, Side, Transport,
-    certificates::{
-        Authority, BACKDATED, DesiredLeaf, LeafFacts, Source, StoredCertificate, issued_at, leaf_due,
-    },
-    transport::{AuthorityId, Listen},
+    certificates::{BACKDATED, Ca, DesiredLeaf, LeafFacts, Source, StoredCertificate, issued_at, leaf_due},
+    transport::{CaId, Listen},
 };
 
 use crate::{
@@ -164,7 +162,7 @@ impl Model {
 
     pub fn add_authority(&mut self, side: Side) -> StepResult {
         let now = at(self.now);
-        let id = AuthorityId(format!("{side}-{}", self.now));
+        let id = CaId(format!("{side}-{}", self.now));
         let until = now.checked_add(self.policy.ca_lifetime).unwrap();
         let certificates = self.certificates.get_mut(side);
         let newest = certificates.authorities.last().map(|authority| authority.id.clone());
@@ -172,19 +170,19 @@ impl Model {
             return Ok(());
         }
         let since = issued_at(now.checked_sub(BACKDATED).unwrap());
-        certificates.authorities.push(Authority { id: id.clone(), since, until });
+        certificates.authorities.push(Ca { id: id.clone(), since, until });
         certificates.issuer.get_or_insert(id);
         self.coverage.hit("authority made");
         self.lost("authority: answer lost")
     }
 
-    pub fn use_authority(&mut self, side: Side, id: &AuthorityId) -> StepResult {
+    pub fn use_authority(&mut self, side: Side, id: &CaId) -> StepResult {
         self.certificates.get_mut(side).issuer = Some(id.clone());
         self.coverage.hit("authority signs");
         self.lost("authority: answer lost")
     }
 
-    pub fn drop_authority(&mut self, side: Side, id: &AuthorityId) -> StepResult {
+    pub fn drop_authority(&mut self, side: Side, id: &CaId) -> StepResult {
         self.certificates
             .get_mut(side)
             .authorities

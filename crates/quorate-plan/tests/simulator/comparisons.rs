@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_plan::{
-    Decision, Listed, Member, Membership, Process, Step, World,
+    Decision, Member, MemberListEntry, Membership, Process, Step, World,
     comparison::{self, MAX_POSTPONEMENT},
     divergence::{Divergence, Outcome},
 };
@@ -61,7 +61,7 @@ impl Comparisons {
     }
 }
 
-fn voters(world: &World) -> impl Iterator<Item = (&Listed, &Member)> {
+fn voters(world: &World) -> impl Iterator<Item = (&MemberListEntry, &Member)> {
     let list = match &world.membership {
         Membership::Known(list) => list.as_slice(),
         Membership::Unknown { .. } => &[],

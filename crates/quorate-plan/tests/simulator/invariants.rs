@@ -2,8 +2,8 @@
 //! planner.
 
 use quorate_plan::{
-    Admission, Change, ClusterState, Data, Decision, Listed, Member, Membership, ProbeError, Scheme, Side,
-    Step, TrialError, World, certificates::Source, quorum, transport::Listen,
+    Admission, Change, ClusterState, Data, Decision, Member, MemberListEntry, Membership, ProbeError, Scheme,
+    Side, Step, TrialError, World, certificates::Source, quorum, transport::Listen,
 };
 
 use crate::{
@@ -98,7 +98,7 @@ pub fn decision(world: &World, decision: &Decision) -> Result<(), Violation> {
     Ok(())
 }
 
-fn lost(world: &World, listed: &Listed) -> bool {
+fn lost(world: &World, listed: &MemberListEntry) -> bool {
     let member = world.members.iter().find(|member| member.is_at(&listed.peer_urls));
     member.is_none_or(|member| member.data_loss_evidence().is_some())
 }
@@ -107,11 +107,12 @@ fn lost(world: &World, listed: &Listed) -> bool {
 pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), Violation> {
     let all = || format!("{step:?}");
     let formed = model.formed.is_some();
-    let list: &[Listed] = match &world.membership {
+    let list: &[MemberListEntry] = match &world.membership {
         Membership::Known(list) => list,
         Membership::Unknown { .. } => &[],
     };
-    let is_unmanaged = |listed: &Listed| listed.peer_urls.iter().any(|url| url == UNMANAGED_PEER_URL);
+    let is_unmanaged =
+        |listed: &MemberListEntry| listed.peer_urls.iter().any(|url| url == UNMANAGED_PEER_URL);
     let open = list.iter().any(|member| member.learner && !is_unmanaged(member));
     match step {
         Step::Reserve { name, .. } => require(!model.names.contains(name), "names are never used again", all),

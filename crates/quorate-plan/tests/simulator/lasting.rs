@@ -1,8 +1,8 @@
 //! Models faults that last until an administrator removes them, and the observations and trials that they make fail.
 
 use quorate_plan::{
-    Change, Contents, EtcdOptions, Member, MemberName, PlatformKind, Process, Review, Ruling, Step, Trial,
-    TrialError, Trials, World, apply_rules, review,
+    Change, Contents, EtcdOptions, Member, MemberName, PlatformKind, Process, Review, RuleDecision, Step,
+    Trial, TrialError, Trials, World, apply_rules, review,
 };
 
 use crate::{
@@ -133,7 +133,7 @@ impl Model {
     }
 
     /// Calls the planner, and runs the trials that it asks for, as the reconciler does.
-    pub fn decide(&self, world: &mut World) -> Ruling {
+    pub fn decide(&self, world: &mut World) -> RuleDecision {
         if self.has_flaw(Flaw::UntriedIsPassed) {
             world.trials = Trials::waived();
         }

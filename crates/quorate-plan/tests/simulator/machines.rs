@@ -70,8 +70,8 @@ impl Machines {
 
     /// Returns whether a member's machine is silent, and its last report says that the member is down.
     pub fn hides_start(&self, member: &SimMember) -> bool {
-        let is_silent = self.for_member(member).is_some_and(|machine| machine.silence.is_some());
-        is_silent && matches!(self.stale.get(&member.uid), Some((Process::Exited { .. }, _)))
+        let is_unresponsive = self.for_member(member).is_some_and(|machine| machine.silence.is_some());
+        is_unresponsive && matches!(self.stale.get(&member.uid), Some((Process::Exited { .. }, _)))
     }
 
     /// Returns whether the platform has noticed that a machine is silent.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_plan::{Listed, Member, Membership, Sides, World, divergence::Outcome, hosts};
+use quorate_plan::{Member, MemberListEntry, Membership, Sides, World, divergence::Outcome, hosts};
 
 use crate::{
     invariants::{self, Violation, require},
@@ -16,12 +16,12 @@ pub const KEEPS_VOTERS: &str = "a planned move keeps its voters";
 pub const BRIEFLY_EVEN: &str = "the additional voter is brief";
 pub const COSTS_NOTHING: &str = "a successor that cannot start costs nothing";
 
-fn member_of<'w>(world: &'w World, listed: &Listed) -> Option<&'w Member> {
+fn member_of<'w>(world: &'w World, listed: &MemberListEntry) -> Option<&'w Member> {
     world.members.iter().find(|member| member.is_at(&listed.peer_urls))
 }
 
 /// Returns whether a member was observed to serve with its data.
-pub fn is_healthy(world: &World, listed: &Listed) -> bool {
+pub fn is_healthy(world: &World, listed: &MemberListEntry) -> bool {
     member_of(world, listed).is_some_and(|member| {
         let is_ready = member.report.as_ref().is_some_and(|report| report.ready);
         is_ready && member.running() && member.data_loss_evidence().is_none()
@@ -32,7 +32,7 @@ pub fn is_healthy(world: &World, listed: &Listed) -> bool {
 pub fn check_removal(
     model: &Model,
     world: &World,
-    voter: &Listed,
+    voter: &MemberListEntry,
     step: impl Fn() -> String,
 ) -> Result<(), Violation> {
     let (Membership::Known(list), Some(member)) = (&world.membership, member_of(world, voter)) else {
@@ -77,7 +77,11 @@ fn takes_room(model: &Model, world: &World, member: &Member) -> bool {
 }
 
 /// Checks that a promotion beyond the desired size leaves nothing to do but a removal.
-pub fn check_promotion(world: &World, list: &[Listed], step: impl Fn() -> String) -> Result<(), Violation> {
+pub fn check_promotion(
+    world: &World,
+    list: &[MemberListEntry],
+    step: impl Fn() -> String,
+) -> Result<(), Violation> {
     let voters = || list.iter().filter(|member| !member.learner);
     if voters().count() < world.desired.size.get() {
         return Ok(());
@@ -85,7 +89,7 @@ pub fn check_promotion(world: &World, list: &[Listed], step: impl Fn() -> String
     let reports = voters().filter_map(|voter| member_of(world, voter)?.report.as_ref());
     let leaders = reports.filter_map(|report| Some((report.term, report.leader?)));
     let leader = leaders.max_by_key(|(term, _)| *term).map(|(_, leader)| leader);
-    let has_handed_over = |voter: &Listed| {
+    let has_handed_over = |voter: &MemberListEntry| {
         Some(voter.id) != leader && member_of(world, voter).is_some_and(|member| member.draining.is_some())
     };
     require(

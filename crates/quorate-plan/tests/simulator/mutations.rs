@@ -6,8 +6,8 @@ mod versions;
 
 use jiff::Timestamp;
 use quorate_plan::{
-    Data, Listed, Member, Membership, ProbeError, Process, Report, Scheme, Side, Sides, Transport, World,
-    divergence::Outcome, transport::Listen,
+    Data, Member, MemberListEntry, Membership, ProbeError, Process, Report, Scheme, Side, Sides, Transport,
+    World, divergence::Outcome, transport::Listen,
 };
 
 /// Generates [`Mutation`] and [`TABLE`]. Each row has a description, the invariant that must catch the
@@ -357,21 +357,21 @@ fn pretend_plain_while_joining(world: &mut World) {
     }
 }
 
-fn list(world: &World) -> Vec<Listed> {
+fn list(world: &World) -> Vec<MemberListEntry> {
     match &world.membership {
         Membership::Known(list) => list.clone(),
         Membership::Unknown { .. } => Vec::new(),
     }
 }
 
-fn keep(world: &mut World, keep: impl Fn(&Listed, Option<&Member>) -> bool) {
+fn keep(world: &mut World, keep: impl Fn(&MemberListEntry, Option<&Member>) -> bool) {
     let World { membership: Membership::Known(list), members, .. } = world else {
         return;
     };
     list.retain(|member| keep(member, members.iter().find(|sim_member| sim_member.is_at(&member.peer_urls))));
 }
 
-fn fake_report(listed: &Listed, world: &World) -> Option<Report> {
+fn fake_report(listed: &MemberListEntry, world: &World) -> Option<Report> {
     let newest = world
         .members
         .iter()

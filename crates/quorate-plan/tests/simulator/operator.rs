@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use quorate_plan::{
-    self as plan, Decision, Desired, Listed, Member, Membership, PlatformKind, ProbeError, Report, Ruling,
-    Step, World, status, version,
+    self as plan, Decision, Desired, Member, MemberListEntry, Membership, PlatformKind, ProbeError, Report,
+    RuleDecision, Step, World, status, version,
 };
 
 use crate::{
@@ -35,7 +35,7 @@ impl Model {
             mutation.before(&mut observed, at(self.now));
             observed
         });
-        let Ruling { rule, mut decision } = self.decide(distorted.as_mut().unwrap_or(&mut world));
+        let RuleDecision { rule, mut decision } = self.decide(distorted.as_mut().unwrap_or(&mut world));
         if self.checks_messages && mutation.is_none() {
             messages::check(&world, at(self.now))?;
         }
@@ -265,10 +265,10 @@ impl Model {
     }
 
     /// Returns the member list that the members have stored.
-    pub fn stored_members(&self) -> Vec<Listed> {
+    pub fn stored_members(&self) -> Vec<MemberListEntry> {
         let entries = self.etcd.iter().flat_map(|etcd| &etcd.entries);
         entries
-            .map(|entry| Listed {
+            .map(|entry| MemberListEntry {
                 id: id_of(entry.uid),
                 name: entry.name.clone(),
                 peer_urls: vec![entry.url.clone()],

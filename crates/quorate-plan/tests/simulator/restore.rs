@@ -161,8 +161,8 @@ impl<'m> Run<'m> {
         if self.flaw != Some(Flaw::ForgetsVolumes) {
             world.orphaned_volumes.clone_from(&self.request.set_aside);
         }
-        let is_silent = world.members.iter().all(|member| member.report.is_none());
-        if self.flaw == Some(Flaw::TlsFromMembers) && is_silent {
+        let is_unresponsive = world.members.iter().all(|member| member.report.is_none());
+        if self.flaw == Some(Flaw::TlsFromMembers) && is_unresponsive {
             world.members.clear();
             world.desired.tls = Sides::default();
         }

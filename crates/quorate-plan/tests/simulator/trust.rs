@@ -5,7 +5,7 @@ use quorate_plan::{
     Policy, Scheme, Side, Transport,
     certificates::Source,
     elapsed, quorum,
-    transport::{AuthorityId, Channel, Listen},
+    transport::{CaId, Channel, Listen},
 };
 
 use crate::{
@@ -80,7 +80,7 @@ fn trusting(etcd: &Etcd, up: &[&SimMember], valid: impl Fn(&SimMember) -> bool) 
 }
 
 /// Checks that a CA may become the issuer.
-pub fn used(model: &Model, side: Side, id: &AuthorityId, all: impl Fn() -> String) -> Result<(), Violation> {
+pub fn used(model: &Model, side: Side, id: &CaId, all: impl Fn() -> String) -> Result<(), Violation> {
     let stranger = members(model).find(|member| {
         let channel = |transport: &Transport| transport.get(side).clone();
         let trusts = |channel: Channel| channel.listen == Listen::Plain || channel.trust.contains(id);
@@ -97,12 +97,7 @@ pub fn used(model: &Model, side: Side, id: &AuthorityId, all: impl Fn() -> Strin
 }
 
 /// Checks that a CA may be dropped.
-pub fn dropped(
-    model: &Model,
-    side: Side,
-    id: &AuthorityId,
-    all: impl Fn() -> String,
-) -> Result<(), Violation> {
+pub fn dropped(model: &Model, side: Side, id: &CaId, all: impl Fn() -> String) -> Result<(), Violation> {
     let observed = model.observed_certificates();
     let leaves = &observed.get(side).leaf_certificates;
     let signs = observed.get(side).issuer.as_ref() == Some(id);

@@ -42,7 +42,7 @@ use super::{
 use crate::cli::DockerAccess;
 use flavor::Flavor;
 pub(crate) use read::ContainerEvent;
-pub(crate) use read::Listed;
+pub(crate) use read::ListedContainer;
 use tags::Tags;
 
 /// A client of the container engine.
@@ -164,7 +164,7 @@ impl Engine {
     ///
     /// # Errors
     /// Returns an error if the request fails.
-    pub(crate) async fn list(&self) -> Result<Vec<Listed>, EngineError> {
+    pub(crate) async fn list(&self) -> Result<Vec<ListedContainer>, EngineError> {
         let action = "list the containers";
         let filters = HashMap::from([("status", vec!["running", "paused"])]);
         let options = ListContainersOptionsBuilder::new().filters(&filters).build();
@@ -175,7 +175,7 @@ impl Engine {
             return Err(self.failed(action, NO_ENGINE.into()));
         };
 
-        Ok(summaries.into_iter().map(Listed::from).collect())
+        Ok(summaries.into_iter().map(ListedContainer::from).collect())
     }
 
     /// Inspects a container. Returns `None` if it does not exist.

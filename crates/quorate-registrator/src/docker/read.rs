@@ -21,7 +21,7 @@ const STOP_TIMEOUT: i64 = 10;
 /// An entry of the container list.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(from = "ContainerSummary")]
-pub(crate) struct Listed {
+pub(crate) struct ListedContainer {
     /// The full container ID.
     pub id: String,
     /// A hash of the listed fields that affect services. The container needs no new inspection while it is
@@ -31,7 +31,7 @@ pub(crate) struct Listed {
     pub addresses: Vec<String>,
 }
 
-impl From<ContainerSummary> for Listed {
+impl From<ContainerSummary> for ListedContainer {
     fn from(summary: ContainerSummary) -> Self {
         // The order of names and ports in the list is not stable.
         let mut names = summary.names.unwrap_or_default();

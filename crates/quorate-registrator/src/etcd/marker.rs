@@ -245,12 +245,12 @@ impl Marker {
         }
 
         let result = self.restore(store, lease).await;
-        self.expire_rival(store.disruptions);
+        self.expire_competitor(store.disruptions);
         self.tolerate(result)
     }
 
     /// Forgets a rival that has been silent for long enough.
-    fn expire_rival(&mut self, disruptions: u64) {
+    fn expire_competitor(&mut self, disruptions: u64) {
         let was_disrupted = self.disruptions != disruptions;
         self.disruptions = disruptions;
 
@@ -366,7 +366,7 @@ impl Marker {
 
     /// Returns whether a registrator of another engine may be writing keys under this host's name. That
     /// happens if it started while this process could not reach etcd.
-    pub(super) fn has_rival(&self) -> bool {
+    pub(super) fn has_competitor(&self) -> bool {
         self.competitor.is_some()
     }
 

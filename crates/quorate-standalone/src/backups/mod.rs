@@ -23,7 +23,7 @@ pub use self::secrets::BackupAccess;
 use crate::{
     access::{ClusterAccess, check_clock},
     error::HostsError,
-    supervisor::{ProcessError, work_dir::WorkDir},
+    supervisor::{SupervisorError, work_dir::WorkDir},
 };
 
 /// How long a backup to another store waits for the store in `spec.backup`, which may be a hung network share.
@@ -73,7 +73,7 @@ async fn back_up_as(
         cluster.scratch()
     };
     let work = match WorkDir::begin(scratch.clone()) {
-        Err(ProcessError::AtWork(_)) => {
+        Err(SupervisorError::AtWork(_)) => {
             on_progress("waiting for another backup or command", 0, 0);
             WorkDir::begin_when_unlocked(scratch).await?
         }

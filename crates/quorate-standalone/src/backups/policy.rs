@@ -15,7 +15,7 @@ use quorate_backup::{
     recorder::Recorder,
     schedule::{
         self,
-        due::{BackupFacts, DueBackup, FailedBackup},
+        due::{DueBackup, FailedBackup, ScheduleInputs},
     },
     supervise,
 };
@@ -51,7 +51,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Settled {
     generation: Option<i64>,
-    /// See [`BackupFacts::outdated_bytes`].
+    /// See [`ScheduleInputs::outdated_bytes`].
     outdated_bytes: Option<i64>,
 }
 
@@ -108,7 +108,7 @@ pub(crate) struct Backups<'b, C> {
     check: &'b Mutex<Option<StoreCheck>>,
     meter: BacklogMeter,
     /// What the checks of the store and the recent backups have shown.
-    facts: Mutex<BackupFacts>,
+    facts: Mutex<ScheduleInputs>,
     /// The flusher of the running recorder.
     flusher: Mutex<Option<Flusher>>,
     /// Requests a check of the store ahead of time.
@@ -351,7 +351,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
 
             let is_recording = *self.recording.lock() == Some(Recording::Works);
             let backlog = if is_recording { self.meter.backlog() } else { None };
-            let facts = BackupFacts { scheduled, failed, extra, backlog, ..*self.facts.lock() };
+            let facts = ScheduleInputs { scheduled, failed, extra, backlog, ..*self.facts.lock() };
             let Some(due) = facts.due(now) else {
                 sleep(POLL_INTERVAL).await;
                 continue;

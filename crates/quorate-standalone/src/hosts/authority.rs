@@ -9,8 +9,8 @@ use std::{error::Error, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use quorate_etcd::tls_config;
-use quorate_pki::{Authority, Issued, Request, SecretKey};
-use quorate_plan::{certificates::issued_at, transport::AuthorityId};
+use quorate_pki::{Ca, Issued, Request, SecretKey};
+use quorate_plan::{certificates::issued_at, transport::CaId};
 use ring::hmac;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
@@ -29,22 +29,22 @@ const KEY_HEADER: &str = "-----BEGIN PRIVATE KEY";
 
 /// The agent CA and the certificate of this process.
 #[derive(Debug)]
-pub(super) struct AgentAuthority {
-    authority: Authority,
+pub(super) struct AgentCa {
+    authority: Ca,
     certificate: Issued,
 }
 
-impl AgentAuthority {
+impl AgentCa {
     /// Generates a CA and returns its certificate and key as one PEM document.
     pub(crate) fn generate() -> Result<SecretKey> {
-        let generated = Authority::generate("quorate agents", Timestamp::now(), LIFETIME)?;
+        let generated = Ca::generate("quorate agents", Timestamp::now(), LIFETIME)?;
         Ok(SecretKey::new([generated.certificate(), generated.key().reveal()].concat()))
     }
 
     pub(crate) fn load(pem: &SecretKey) -> Result<Self> {
         let key_start = pem.reveal().find(KEY_HEADER).unwrap_or_default();
         let (certificate, key) = pem.reveal().split_at(key_start);
-        let authority = Authority::load(certificate, SecretKey::new(key.trim())).map_err(|error| {
+        let authority = Ca::load(certificate, SecretKey::new(key.trim())).map_err(|error| {
             HostsError::Failed(format!("cannot load agents.pem: {error}; copy it from another host"))
         })?;
 
@@ -54,7 +54,7 @@ impl AgentAuthority {
         Ok(Self { authority, certificate: issued })
     }
 
-    pub(crate) fn id(&self) -> AuthorityId {
+    pub(crate) fn id(&self) -> CaId {
         self.authority.id().clone()
     }
 

@@ -23,7 +23,7 @@ use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
 use super::{
-    authority::{AgentAuthority, NAME},
+    authority::{AgentCa, NAME},
     protocol::{AgentView, BODY_LIMIT, Order, PARTS, REQUESTS, Report, Request},
     stored_state::{HostEntry, Replica, StoredState, agent_port},
 };
@@ -68,7 +68,7 @@ impl From<CallError> for HostsError {
 /// A client for the agents of one cluster.
 #[derive(Debug)]
 pub(super) struct Agents {
-    pub authority: AgentAuthority,
+    pub authority: AgentCa,
     http: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     /// The error of each socket whose last request timed out.
     unresponsive: Arc<Mutex<BTreeMap<String, String>>>,
@@ -76,7 +76,7 @@ pub(super) struct Agents {
 
 impl Agents {
     pub(crate) fn new(pem: &SecretKey) -> Result<Self> {
-        let authority = AgentAuthority::load(pem)?;
+        let authority = AgentCa::load(pem)?;
         let connector = secured(Arc::new(authority.client()?), NAME.try_into().ok().as_ref());
 
         let mut http = Client::builder(TokioExecutor::new());
@@ -115,7 +115,7 @@ impl Agents {
         host: &HostSpec,
         post: impl Future<Output = std::result::Result<Bytes, String>> + Send + 'static,
     ) -> std::result::Result<Bytes, String> {
-        let wait = if self.is_silent(host) {
+        let wait = if self.is_unresponsive(host) {
             BRIEF_WAIT
         } else {
             Duration::MAX
@@ -135,7 +135,7 @@ impl Agents {
     }
 
     /// Returns whether the last request to a host timed out.
-    pub(crate) fn is_silent(&self, host: &HostSpec) -> bool {
+    pub(crate) fn is_unresponsive(&self, host: &HostSpec) -> bool {
         self.unresponsive.lock().contains_key(&socket(host))
     }
 

@@ -16,7 +16,7 @@ use quorate_plan::{
     configuration,
     hosts::{Host, zone_warning},
     status::OptionalPart,
-    transport::AuthorityId,
+    transport::CaId,
 };
 
 use super::{
@@ -194,7 +194,7 @@ fn optional_failures(state: &StoredState, responses: &[ReportResult]) -> Vec<(Op
 
 /// Returns the user's own CAs while a rotation replaces them. A certificate named `client` from such a CA must not get
 /// the `root` role.
-fn user_cas(state: &StoredState, desired: &Desired) -> BTreeSet<AuthorityId> {
+fn user_cas(state: &StoredState, desired: &Desired) -> BTreeSet<CaId> {
     let is_rotating = desired.tls.client != Source::Given && state.trusts_own_ca(Side::Client);
     if is_rotating {
         state.extras.own_cas.clone()

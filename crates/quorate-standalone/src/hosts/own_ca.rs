@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, fmt};
 use jiff::Timestamp;
 use quorate_api::{EtcdClusterSpec, Tls, manifest::hosts::HostSpec};
 use quorate_join::Access;
-use quorate_pki::{Authorities, Request, may_certify, verify_strictly};
+use quorate_pki::{CaSet, Request, may_certify, verify_strictly};
 use quorate_plan::{
     Policy, Side, Sides,
     certificates::{CaChange, Certificates, awaited},
-    transport::{AuthorityId, Listen},
+    transport::{CaId, Listen},
 };
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +22,7 @@ use crate::{
     supervisor::tls::usages,
 };
 
-/// The entries of [`Authorities`], with the private key.
+/// The entries of [`CaSet`], with the private key.
 type CaFiles = BTreeMap<String, String>;
 
 /// The CAs that are to replace those of a running cluster.
@@ -58,7 +58,7 @@ impl NewCas {
             }
 
             let files = access.authorities(side)?;
-            let given = Authorities::from_entries(&files).observed();
+            let given = CaSet::from_entries(&files).observed();
             if given.issuer.as_ref().is_some_and(|id| state.was_ca_replaced(side, id)) {
                 note(&format!("the {side} CA in tls.folder is ignored, because it was replaced earlier"));
             } else if given.authorities != state.lasting_cas(side).authorities {
@@ -79,7 +79,7 @@ impl NewCas {
     /// Describes the replacements.
     pub fn changes(&self) -> impl Iterator<Item = Change> {
         Side::ALL.into_iter().filter_map(|side| {
-            let authorities = Authorities::from_entries(self.0.get(side).as_ref()?);
+            let authorities = CaSet::from_entries(self.0.get(side).as_ref()?);
             let ca = authorities.issuer()?.facts();
             let text = format!("{side} CA: {} ({:?}) from tls.folder", ca.id, ca.common_name);
             Some(Change { text, risk: Some("replaces the trusted CAs") })
@@ -107,7 +107,7 @@ pub fn check_issuers(
 
     for side in Side::ALL {
         let cas = match new.0.get(side) {
-            Some(files) => Authorities::from_entries(files),
+            Some(files) => CaSet::from_entries(files),
             None if is_plaintext_only(state, side) => continue,
             None => replica.authorities(side),
         };
@@ -131,7 +131,7 @@ fn is_plaintext_only(state: &StoredState, side: Side) -> bool {
 }
 
 /// Checks that the newest of `cas` can issue a working certificate for `names`.
-fn check_issuer(state: &StoredState, side: Side, cas: &Authorities, names: Vec<String>) -> Result<()> {
+fn check_issuer(state: &StoredState, side: Side, cas: &CaSet, names: Vec<String>) -> Result<()> {
     let Some(ca) = cas.certificates().pop() else {
         return Ok(());
     };
@@ -185,7 +185,7 @@ fn check_replaceable(state: &StoredState) -> Result<()> {
 impl StoredState {
     /// Returns the trusted CAs. The last one issues certificates, or is about to.
     fn cas(&self, side: Side) -> Certificates {
-        Authorities::from_entries(self.authorities.get(side)).observed()
+        CaSet::from_entries(self.authorities.get(side)).observed()
     }
 
     /// Returns the trusted CAs that are not being replaced.
@@ -198,7 +198,7 @@ impl StoredState {
     }
 
     /// Returns whether a CA of the user has been replaced, or a rotation is replacing it.
-    fn was_ca_replaced(&self, side: Side, id: &AuthorityId) -> bool {
+    fn was_ca_replaced(&self, side: Side, id: &CaId) -> bool {
         let is_in_use = self.cas(side).trusted().contains(id)
             || Side::ALL.into_iter().any(|side| self.lasting_cas(side).trusted().contains(id));
         self.extras.own_cas.contains(id) && (self.rotate.is_some() || !is_in_use)
@@ -230,7 +230,7 @@ impl Replica {
     pub fn import_cas(&mut self, access: &Access, now: Timestamp) -> Result<()> {
         for side in Side::ALL.into_iter().filter(|side| access.has_ca(*side)) {
             let files = access.authorities(side)?;
-            check_validity(side, &Authorities::from_entries(&files).observed(), now)?;
+            check_validity(side, &CaSet::from_entries(&files).observed(), now)?;
             self.add_own_cas(side, files);
         }
         Ok(())
@@ -246,14 +246,14 @@ impl Replica {
             };
 
             let before = self.authorities(side).observed();
-            let given = Authorities::from_entries(files).observed();
+            let given = CaSet::from_entries(files).observed();
             let retiring = &before.trusted() - &given.trusted();
             let issuer = given
                 .issuer
                 .ok_or_else(|| HostsError::Refused(format!("the new {side} CA has no key")))?;
 
             self.add_own_cas(side, files.clone());
-            self.change_authorities(side, Authorities::appointing(before.issuer.as_ref().unwrap_or(&issuer)));
+            self.change_authorities(side, CaSet::appointing(before.issuer.as_ref().unwrap_or(&issuer)));
             *self.state.extras.ca_replacements.get_mut(side) =
                 Some(CaReplacement { issuer, retiring, since: now });
         }
@@ -265,7 +265,7 @@ impl Replica {
     }
 
     fn add_own_cas(&mut self, side: Side, files: CaFiles) {
-        let ids = Authorities::from_entries(&files).observed().trusted();
+        let ids = CaSet::from_entries(&files).observed().trusted();
         self.state.extras.own_cas.extend(ids);
         self.change_authorities(side, files.into_iter().map(|(name, text)| (name, Some(text))).collect());
     }

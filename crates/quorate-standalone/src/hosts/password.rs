@@ -12,7 +12,7 @@
 
 use quorate_etcd::{Credentials, Login, MemberClient, http::Http};
 use quorate_pki::Password;
-use quorate_plan::transport::AuthorityId;
+use quorate_plan::transport::CaId;
 
 use super::stored_state::{PasswordHistory, Replica, StoredState};
 use crate::error::{HostsError, Result};
@@ -27,7 +27,7 @@ impl StoredState {
     }
 
     /// Records that `agent_ca` is known outside the cluster if a host leaves with the change from `before`.
-    pub(super) fn record_removed_hosts(&mut self, before: &Self, agent_ca: AuthorityId) {
+    pub(super) fn record_removed_hosts(&mut self, before: &Self, agent_ca: CaId) {
         let leaves = before
             .hosts
             .iter()
@@ -41,7 +41,7 @@ impl StoredState {
     }
 
     /// Returns why the password must not be rotated now, and what to do first.
-    fn rotation_obstacle(&self, agent_ca: &AuthorityId) -> Option<String> {
+    fn rotation_obstacle(&self, agent_ca: &CaId) -> Option<String> {
         if let Some(host) = self.hosts.iter().find(|host| host.leaving) {
             return Some(format!(
                 "host {} would receive it; wait until a spare has replaced that host, and run `quorate host rekey`",
@@ -68,12 +68,7 @@ impl StoredState {
 impl Replica {
     /// Makes `new` the current password, unless the password with the fingerprint `replaced` has been replaced
     /// already. A request can therefore be repeated.
-    pub(super) fn rotate_password(
-        &mut self,
-        replaced: &str,
-        new: Password,
-        agent_ca: &AuthorityId,
-    ) -> Result<()> {
+    pub(super) fn rotate_password(&mut self, replaced: &str, new: Password, agent_ca: &CaId) -> Result<()> {
         let Some(old) = self.password.clone().filter(|old| old.fingerprint() == replaced) else {
             return Ok(());
         };

@@ -17,7 +17,7 @@ use quorate_backup::backlog::BacklogMeter;
 use quorate_engine::{Observed, Platform};
 use quorate_etcd::OperatorCredentials;
 use quorate_pki::Password;
-use quorate_pki::{Authorities, Entries};
+use quorate_pki::{CaSet, Entries};
 use quorate_plan::{
     Admission, Change, ClusterId, Member, MemberName, MemberTemplate, Side, SpecProblem, Step, TrialError,
     World,
@@ -27,7 +27,7 @@ use quorate_plan::{
     hosts::{self, Host},
     join::Join,
     status::{ClusterStatus, MAX_AGE, unobserved, with_age},
-    transport::AuthorityId,
+    transport::CaId,
     version::Minor,
 };
 use tokio::{sync::Notify, time::Instant};
@@ -453,21 +453,21 @@ impl Platform for &HostsPlatform {
         self.change(|replica| replica.add_authority(side, Timestamp::now())).await
     }
 
-    async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<()> {
+    async fn use_authority(&self, side: Side, id: &CaId) -> Result<()> {
         for member in self.replica().state.members.iter().filter(|member| member.started) {
-            let trial = Trial::Authority(side, id.clone());
+            let trial = Trial::Ca(side, id.clone());
             self.order(&member.name, Order::Try(Box::new(trial))).await?;
         }
 
-        self.change_authorities(side, Authorities::appointing(id)).await
+        self.change_authorities(side, CaSet::appointing(id)).await
     }
 
     fn rejects_authority(error: &HostsError) -> bool {
         matches!(error, HostsError::Refused(_))
     }
 
-    async fn drop_authority(&self, side: Side, id: &AuthorityId) -> Result<()> {
-        self.change_authorities(side, Authorities::without(id)).await
+    async fn drop_authority(&self, side: Side, id: &CaId) -> Result<()> {
+        self.change_authorities(side, CaSet::without(id)).await
     }
 
     async fn drain(&self, name: &MemberName, draining: bool) -> Result<()> {

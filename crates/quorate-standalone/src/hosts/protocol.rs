@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_api::{BackupStore, EtcdClusterSpec};
-use quorate_etcd::PATIENCE;
+use quorate_etcd::SLOW_PEER_TIMEOUT;
 use quorate_plan::{
     Contents, EtcdVersion, MemberName, MemberTemplate, Process, Side, Sides, Snapshot,
     certificates::Leaf,
     status::{ClusterStatus, OptionalPart},
-    transport::AuthorityId,
+    transport::CaId,
     version::Minor,
 };
 use serde::{Deserialize, Serialize};
@@ -151,7 +151,8 @@ pub(super) enum Trial {
     /// A new member on the host receives a database of this size.
     Successor(MemberTemplate, u64),
     /// This CA issues the certificates.
-    Authority(Side, AuthorityId),
+    #[serde(rename = "Authority")]
+    Ca(Side, CaId),
 }
 
 /// The first member of a restored cluster. See [`Seed`](quorate_backup::Seed).
@@ -190,7 +191,7 @@ impl Request {
 
     pub(super) fn deadline(&self) -> Duration {
         match self {
-            Self::Report | Self::View | Self::Order(.., Order::Follow) => PATIENCE,
+            Self::Report | Self::View | Self::Order(.., Order::Follow) => SLOW_PEER_TIMEOUT,
             // These also wait for a disk, a process or another host.
             Self::Flags(_)
             | Self::EchoFields(_)
@@ -198,7 +199,7 @@ impl Request {
             | Self::Listen(_)
             | Self::Dial(_)
             | Self::Order(.., Order::Keep | Order::WriteCredentials | Order::Try(_)) => {
-                PATIENCE + Duration::from_secs(5)
+                SLOW_PEER_TIMEOUT + Duration::from_secs(5)
             }
             // etcd has ten seconds to shut down.
             Self::Order(..)
@@ -210,7 +211,7 @@ impl Request {
             | Self::Wipe => Duration::from_secs(30),
             // Longer than the trial's own deadlines.
             Self::TryStore(..) => Duration::from_secs(60),
-            Self::CheckStore(_) => StoreQuery::TIMEOUT + PATIENCE,
+            Self::CheckStore(_) => StoreQuery::TIMEOUT + SLOW_PEER_TIMEOUT,
             // These copy the whole database, or wait for etcd to start. TCP detects a host that fails in the meantime.
             Self::Salvage(_) | Self::Examine(_) | Self::Seed(_) | Self::TryFirstMember(_) => {
                 Duration::from_secs(3600)

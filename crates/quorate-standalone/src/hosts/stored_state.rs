@@ -11,12 +11,12 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_api::manifest::hosts::{DEFAULT_PORT, HostSpec, is_dns_name};
-use quorate_pki::{Authorities, Entries, Password, create_authority};
+use quorate_pki::{CaSet, Entries, Password, create_authority};
 use quorate_plan::{
     Admission, MemberName, MemberTemplate, Policy, Side, Sides,
     auth::UserState,
     join::JoinRequest,
-    transport::{AuthorityId, Listen},
+    transport::{CaId, Listen},
 };
 use serde::{Deserialize, Serialize};
 
@@ -62,7 +62,7 @@ pub struct AgentId(pub String);
 
 /// The version of a cluster state. Of two copies, the one with the greater stamp wins.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Stamp {
+pub struct StateVersion {
     /// How many times the cluster's data has been replaced by a restore or a recovery.
     #[serde(rename = "life")]
     pub epoch: u64,
@@ -76,7 +76,7 @@ pub struct Stamp {
     pub number: u64,
 }
 
-impl Stamp {
+impl StateVersion {
     /// Returns whether the writer of `known` has taken over from the writer of this stamp.
     pub(super) fn is_fenced_by(self, known: Self) -> bool {
         Self { number: 0, ..self } < Self { number: 0, ..known }
@@ -99,7 +99,7 @@ pub struct StoredState {
     /// The format version.
     pub format: u32,
     /// The version of this copy.
-    pub stamp: Stamp,
+    pub stamp: StateVersion,
     /// The accepted spec and the cluster record, as in local mode.
     pub cluster: RecordFile,
     /// The hosts. The agent of the first host leads until the cluster has formed.
@@ -110,7 +110,7 @@ pub struct StoredState {
     /// hosts use the same ports.
     #[serde(rename = "secured")]
     pub uses_tls: Sides<bool>,
-    /// The entries of [`Authorities`], without the private keys.
+    /// The entries of [`CaSet`], without the private keys.
     pub authorities: Sides<BTreeMap<String, String>>,
     /// When a CA rotation was last requested.
     pub rotate: Option<Timestamp>,
@@ -132,7 +132,7 @@ pub(crate) struct Extras {
     /// The hosts that were removed or forgotten, which an outdated manifest may still list.
     pub removed: BTreeSet<String>,
     /// The CAs that the user provided.
-    pub own_cas: BTreeSet<AuthorityId>,
+    pub own_cas: BTreeSet<CaId>,
     /// The last request to replace the CAs with the user's.
     #[serde(skip_serializing_if = "is_default")]
     pub ca_replacements: Sides<Option<CaReplacement>>,
@@ -159,8 +159,8 @@ pub(crate) struct Extras {
 /// A request to replace the peer or client CAs. The CAs that exist show how far it has come.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CaReplacement {
-    pub issuer: AuthorityId,
-    pub retiring: BTreeSet<AuthorityId>,
+    pub issuer: CaId,
+    pub retiring: BTreeSet<CaId>,
     pub since: Timestamp,
 }
 
@@ -174,7 +174,7 @@ pub(crate) struct PasswordHistory {
     /// Whether the current password still has to be set in etcd.
     pub is_pending: bool,
     /// The agent CA that a removed host had, with which it could fetch a new password from any agent.
-    pub leaked_agent_ca: Option<AuthorityId>,
+    pub leaked_agent_ca: Option<CaId>,
 }
 
 impl PasswordHistory {
@@ -253,7 +253,7 @@ impl StoredState {
     pub fn new(cluster: RecordFile, hosts: Vec<HostEntry>) -> Self {
         Self {
             format: FORMAT,
-            stamp: Stamp::default(),
+            stamp: StateVersion::default(),
             uses_tls: cluster.record.join().map(|join| join.tls).unwrap_or_default(),
             cluster,
             hosts,
@@ -443,11 +443,11 @@ impl Replica {
     }
 
     /// Returns the peer or client CAs.
-    pub fn authorities(&self, side: Side) -> Authorities {
+    pub fn authorities(&self, side: Side) -> CaSet {
         if self.state.authorities.get(side).is_empty() {
-            Authorities::default()
+            CaSet::default()
         } else {
-            Authorities::from_entries(&self.entries(side))
+            CaSet::from_entries(&self.entries(side))
         }
     }
 

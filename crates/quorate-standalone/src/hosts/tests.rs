@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::{EtcdClusterSpec, PinnedDefaults, manifest::Manifest};
 use quorate_backup::timeline::Lineage;
-use quorate_pki::Authorities;
+use quorate_pki::CaSet;
 use quorate_plan::{
     Admission, ClusterId, MemberName, MemberTemplate, Process, Side, version::DEFAULT_VERSION,
 };
@@ -12,10 +12,10 @@ use serde_json::json;
 
 use super::{
     ChangeRequest, HostsError,
-    authority::AgentAuthority,
+    authority::AgentCa,
     observe::observed,
     protocol::{Data, MemberReport, Report},
-    stored_state::{AgentId, HostEntry, MemberEntry, Replica, Stamp, StoredState},
+    stored_state::{AgentId, HostEntry, MemberEntry, Replica, StateVersion, StoredState},
 };
 use crate::supervisor::{
     network::Network,
@@ -71,7 +71,10 @@ fn stored_state() -> StoredState {
 fn a_restore_or_a_later_leader_supersedes_any_number_of_writes() {
     let first = stored_state();
     let at = |epoch, term, number| {
-        Replica::from(StoredState { stamp: Stamp { epoch, term, raft_term: 0, number }, ..first.clone() })
+        Replica::from(StoredState {
+            stamp: StateVersion { epoch, term, raft_term: 0, number },
+            ..first.clone()
+        })
     };
     for (old, new, fenced) in [
         (at(0, 5, 9), at(0, 6, 1), true),
@@ -131,17 +134,15 @@ fn a_ca_key_is_distributed_before_its_ca_and_removed_with_it() {
     assert!(!format!("{added:?}").contains("PRIVATE KEY"));
 
     let mut dropped = added.clone();
-    dropped.change_authorities(
-        Side::Peer,
-        Authorities::without(added.authorities(Side::Peer).issuer().unwrap().id()),
-    );
+    dropped
+        .change_authorities(Side::Peer, CaSet::without(added.authorities(Side::Peer).issuer().unwrap().id()));
     dropped.state.stamp.number = 2;
     assert!(dropped.merged(added).keys.peer.is_empty(), "a stale host does not bring the key back");
 }
 
 #[test]
 fn only_a_state_signed_by_an_agent_is_accepted() {
-    let [own, other] = [(); 2].map(|()| AgentAuthority::load(&AgentAuthority::generate().unwrap()).unwrap());
+    let [own, other] = [(); 2].map(|()| AgentCa::load(&AgentCa::generate().unwrap()).unwrap());
     let state = stored_state();
     let signed = String::from_utf8(own.sign(&state).unwrap()).unwrap();
     assert_eq!(own.verify(signed.as_bytes()), Some(state));

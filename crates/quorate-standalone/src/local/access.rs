@@ -8,7 +8,7 @@ use quorate_pki::Password;
 use quorate_plan::{Member, Side, Sides};
 use quorate_util::files;
 
-use super::{ProcessPlatform, manifest};
+use super::{LocalPlatform, manifest};
 use crate::{
     access::ClusterAccess,
     backups::{BackupAccess, secrets::protection},
@@ -26,7 +26,7 @@ impl ClusterAccess for ClusterDir {
     }
 
     async fn observed(&self) -> Result<Observed, HostsError> {
-        Ok(ProcessPlatform::new(self.clone(), Binaries::default(), 0).probe()?)
+        Ok(LocalPlatform::new(self.clone(), Binaries::default(), 0).probe()?)
     }
 
     fn etcd(&self, Member { name, version, .. }: &Member) -> Result<PathBuf, HostsError> {

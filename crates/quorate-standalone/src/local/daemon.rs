@@ -8,7 +8,7 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_api::Tls;
-use quorate_engine::{Driver, Engine, Pass, PassError, Turn};
+use quorate_engine::{Driver, Engine, Pass, PassError, PassPermit};
 use quorate_plan::{
     self as plan, Decision, Policy, Scheme, WaitingOn,
     auth::ADMIN,
@@ -23,11 +23,11 @@ use quorate_util::{files, subprocess::quoted};
 use tokio::sync::watch;
 use tracing::info;
 
-use super::{ProcessPlatform, heartbeat};
+use super::{LocalPlatform, heartbeat};
 use crate::{
     backups::policy::{self, Backups},
     supervisor::{
-        ProcessError,
+        SupervisorError,
         cluster_dir::ClusterDir,
         lock::{Lock, LockError},
         state::RecordFile,
@@ -46,7 +46,7 @@ pub enum DaemonError {
     Lock(#[source] LockError),
     /// The members could not be stopped, or the last status could not be written.
     #[error(transparent)]
-    Process(#[from] ProcessError),
+    Process(#[from] SupervisorError),
 }
 
 /// Progress to display.
@@ -63,7 +63,7 @@ pub enum Update<'s> {
 /// # Errors
 /// Returns an error if the directory's lock was lost or the members cannot be stopped.
 pub async fn run(
-    platform: ProcessPlatform,
+    platform: LocalPlatform,
     mut lock: Lock,
     (metrics, health): (Arc<Metrics>, Arc<Health>),
     stop: impl Future<Output = ()>,
@@ -110,7 +110,7 @@ pub async fn run(
     Ok(publish_stopped(engine).await?)
 }
 
-async fn publish_stopped(mut engine: Engine<ProcessPlatform>) -> Result<(), ProcessError> {
+async fn publish_stopped(mut engine: Engine<LocalPlatform>) -> Result<(), SupervisorError> {
     files::remove(&engine.platform().dir().down_request())?;
     files::remove(&engine.platform().dir().heartbeat())?;
 
@@ -142,7 +142,7 @@ struct LocalDriver<'d> {
 
 impl LocalDriver<'_> {
     /// Announces a cluster that has become available, and passes the status on to the backups.
-    fn record_success(&mut self, platform: &ProcessPlatform, status: &ClusterStatus) {
+    fn record_success(&mut self, platform: &LocalPlatform, status: &ClusterStatus) {
         self.health.stage(Stage::Synced);
 
         let available =
@@ -163,34 +163,34 @@ impl LocalDriver<'_> {
     }
 }
 
-impl Driver<ProcessPlatform> for LocalDriver<'_> {
+impl Driver<LocalPlatform> for LocalDriver<'_> {
     type Guard = PassGuard;
 
-    async fn begin(&mut self, engine: &Engine<ProcessPlatform>) -> Turn<PassGuard> {
+    async fn begin(&mut self, engine: &Engine<LocalPlatform>) -> PassPermit<PassGuard> {
         match self.lock.keep(engine.platform().dir()) {
-            Ok(()) => Turn::Run(self.health.pass("the cluster")),
-            Err(LockError::Held { .. }) => Turn::Stop,
+            Ok(()) => PassPermit::Run(self.health.pass("the cluster")),
+            Err(LockError::Held { .. }) => PassPermit::Stop,
             // Keep the members running: their open files are the only remaining copy of the data.
-            Err(gone @ LockError::Gone { .. }) => Turn::Fail(format!(
+            Err(gone @ LockError::Gone { .. }) => PassPermit::Fail(format!(
                 "{gone}: the members are still running, and their data will be lost when they stop. If the cluster \
                  does not use TLS, save a copy with `etcdctl snapshot save` (with TLS, the certificates were \
                  deleted too). Then press Ctrl-C"
             )),
-            Err(error) => Turn::Fail(error.to_string()),
+            Err(error) => PassPermit::Fail(error.to_string()),
         }
     }
 
-    fn retry_after(&mut self, _: &PassError<ProcessError>, _: u32) -> Option<Duration> {
+    fn retry_after(&mut self, _: &PassError<SupervisorError>, _: u32) -> Option<Duration> {
         Some(RETRY_INTERVAL)
     }
 
     /// Deletes the outdated status, which frees space if the disk is full.
-    fn unpublished(&mut self, platform: &ProcessPlatform, _: ProcessError) -> bool {
+    fn unpublished(&mut self, platform: &LocalPlatform, _: SupervisorError) -> bool {
         let _ = files::remove(&platform.dir().status());
         true
     }
 
-    fn end(&mut self, platform: &ProcessPlatform, result: Result<&Pass, &ClusterStatus>) -> ControlFlow<()> {
+    fn end(&mut self, platform: &LocalPlatform, result: Result<&Pass, &ClusterStatus>) -> ControlFlow<()> {
         if let Ok(Pass { status, .. }) = result {
             self.record_success(platform, status);
         }

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use quorate_util::files::{self, FileError};
 
 use super::restore;
-use crate::supervisor::{Members, ProcessError, cluster_dir::ClusterDir, own_files::has_committed_restore};
+use crate::supervisor::{
+    Members, SupervisorError, cluster_dir::ClusterDir, own_files::has_committed_restore,
+};
 
 /// A request to the running `up` to switch to loaded data.
 #[derive(Debug)]
@@ -80,7 +82,7 @@ fn refusal(dir: &ClusterDir) -> PathBuf {
 }
 
 /// Answers a pending request. A refusal is final, so that the data is not replaced at some later time.
-pub(super) async fn serve(members: &Members) -> Result<(), ProcessError> {
+pub(super) async fn serve(members: &Members) -> Result<(), SupervisorError> {
     let request = members.dir.restore_request();
     let refusal = refusal(&members.dir);
     if !files::exists(&request)? || files::exists(&refusal)? {

@@ -31,7 +31,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use quorate_backup::backlog::BacklogMeter;
 use quorate_engine::{Observed, Platform};
-use quorate_pki::{Authorities, Password, create_authority};
+use quorate_pki::{CaSet, Password, create_authority};
 use quorate_plan::{
     Admission, Change, ClusterId, Member, MemberName, PlatformKind, Policy, Record, Side, SpecProblem, Step,
     TrialError, World,
@@ -40,14 +40,14 @@ use quorate_plan::{
     configuration::{self, ConfigurationRecord, MemberConfig},
     join::Join,
     status::ClusterStatus,
-    transport::{AuthorityId, Listen},
+    transport::{CaId, Listen},
     version::Minor,
 };
 use quorate_util::files::{FileError, read_yaml, write_private_yaml, write_yaml};
 
 use self::manifest::{Accepted, ParseCache};
 use crate::supervisor::{
-    Failures, InitialCheck, Members, Names, ProcessError, applied,
+    Failures, InitialCheck, Members, Names, SupervisorError, applied,
     backups::BackupsFile,
     binaries::Binaries,
     cluster_dir::ClusterDir,
@@ -63,7 +63,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The [`Platform`] of a local cluster.
 #[derive(Debug)]
-pub struct ProcessPlatform {
+pub struct LocalPlatform {
     dir: ClusterDir,
     /// The members and their processes.
     pub members: Members,
@@ -80,7 +80,7 @@ pub struct ProcessPlatform {
     failures: Failures,
 }
 
-impl ProcessPlatform {
+impl LocalPlatform {
     /// Creates the platform for a directory prepared by [`setup`]. New members get ports starting at
     /// `first_port`.
     pub fn new(dir: ClusterDir, binaries: Binaries, first_port: u16) -> Self {
@@ -118,27 +118,27 @@ impl ProcessPlatform {
     ///
     /// # Errors
     /// Returns an error if a file is unreadable or corrupt.
-    pub fn probe(&self) -> Result<Observed, ProcessError> {
+    pub fn probe(&self) -> Result<Observed, SupervisorError> {
         let record = self.record_file()?;
         let mut accepted = manifest::accept(&self.dir, &record, &self.parse_cache);
         let record = accepted.renewed.take().unwrap_or(record);
         self.observe_with(record, accepted)
     }
 
-    fn record_file(&self) -> Result<RecordFile, ProcessError> {
+    fn record_file(&self) -> Result<RecordFile, SupervisorError> {
         let path = self.dir.record();
-        read_yaml(&path)?.ok_or_else(|| ProcessError::RecordMissing(path.display().to_string()))
+        read_yaml(&path)?.ok_or_else(|| SupervisorError::RecordMissing(path.display().to_string()))
     }
 
     /// Edits the cluster record.
-    fn edit_record(&self, edit: impl FnOnce(&mut Record)) -> Result<(), ProcessError> {
+    fn edit_record(&self, edit: impl FnOnce(&mut Record)) -> Result<(), SupervisorError> {
         let mut file = self.record_file()?;
         edit(&mut file.record);
         Ok(write_private_yaml(&self.dir.record(), &file)?)
     }
 
     /// Stores the manifest's logins. Returns the cluster record to write, if the manifest changes anything.
-    fn accept_manifest(&self, record: &RecordFile) -> Result<Option<RecordFile>, ProcessError> {
+    fn accept_manifest(&self, record: &RecordFile) -> Result<Option<RecordFile>, SupervisorError> {
         let Accepted { mut renewed, logins, .. } = manifest::accept(&self.dir, record, &self.parse_cache);
 
         if let Some(logins) = logins {
@@ -152,7 +152,7 @@ impl ProcessPlatform {
     }
 
     /// Generates the admin password if the cluster needs one.
-    fn ensure_admin_password(&self, record: &RecordFile) -> Result<(), ProcessError> {
+    fn ensure_admin_password(&self, record: &RecordFile) -> Result<(), SupervisorError> {
         if record.spec.auth.is_none() && record.users.is_empty() {
             return Ok(());
         }
@@ -170,7 +170,7 @@ impl ProcessPlatform {
         Ok(())
     }
 
-    fn observe_with(&self, record: RecordFile, accepted: Accepted) -> Result<Observed, ProcessError> {
+    fn observe_with(&self, record: RecordFile, accepted: Accepted) -> Result<Observed, SupervisorError> {
         let Accepted { mut problems, stops_backups, .. } = accepted;
         problems.extend(applied::unused_drain_policy(&record.spec, "in local mode"));
         self.stops_backups.store(stops_backups.is_some(), Ordering::Relaxed);
@@ -239,10 +239,10 @@ impl ProcessPlatform {
     }
 }
 
-impl Platform for ProcessPlatform {
-    type Error = ProcessError;
+impl Platform for LocalPlatform {
+    type Error = SupervisorError;
 
-    async fn ensure(&self) -> Result<Vec<SpecProblem>, ProcessError> {
+    async fn ensure(&self) -> Result<Vec<SpecProblem>, SupervisorError> {
         // A request that cannot be answered must not stop the management of the current members.
         let mut warnings = Vec::new();
         if let Err(error) = handover::serve(&self.members).await {
@@ -271,7 +271,7 @@ impl Platform for ProcessPlatform {
 
     /// An edit that `ensure` has not recorded yet is left for the next pass, because it has no generation
     /// yet.
-    async fn observe(&self) -> Result<Observed, ProcessError> {
+    async fn observe(&self) -> Result<Observed, SupervisorError> {
         observe::require_a_readable_member(&self.dir)?;
         let record = self.record_file()?;
         let accepted = manifest::accept(&self.dir, &record, &self.parse_cache);
@@ -279,7 +279,7 @@ impl Platform for ProcessPlatform {
     }
 
     /// Does nothing, because `member.yaml` is updated before the first start.
-    async fn record_starts(&self, _: &[MemberName]) -> Result<(), ProcessError> {
+    async fn record_starts(&self, _: &[MemberName]) -> Result<(), SupervisorError> {
         Ok(())
     }
 
@@ -289,7 +289,7 @@ impl Platform for ProcessPlatform {
         serial: u64,
         template: &MemberConfig,
         _reported_immediately: Option<&Admission>,
-    ) -> Result<(), ProcessError> {
+    ) -> Result<(), SupervisorError> {
         // The members share a disk, so a new member that fills it would crash the others.
         let others = readable_members(&self.dir)?;
         if let Some(bytes) = others.iter().filter_map(|(dir, _)| preparation::database_size(dir)).min() {
@@ -306,15 +306,15 @@ impl Platform for ProcessPlatform {
     }
 
     /// Always fails. Every member in the directory belongs to its cluster, so there are no orphans to adopt.
-    async fn adopt(&self, name: &MemberName, _: bool, _: &MemberConfig) -> Result<(), ProcessError> {
-        Err(ProcessError::NoSuchMember(name.clone()))
+    async fn adopt(&self, name: &MemberName, _: bool, _: &MemberConfig) -> Result<(), SupervisorError> {
+        Err(SupervisorError::NoSuchMember(name.clone()))
     }
 
-    async fn admit(&self, name: &MemberName, admission: &Admission) -> Result<(), ProcessError> {
+    async fn admit(&self, name: &MemberName, admission: &Admission) -> Result<(), SupervisorError> {
         self.members.edit_member(name, |file| file.admission = Some(admission.clone()))
     }
 
-    async fn start(&self, name: &MemberName, check: bool) -> Result<(), ProcessError> {
+    async fn start(&self, name: &MemberName, check: bool) -> Result<(), SupervisorError> {
         let is_required = self.record_file()?.spec.requires_initial_check();
         self.members.start(name, InitialCheck { has_quorum: check, is_required })
     }
@@ -333,19 +333,19 @@ impl Platform for ProcessPlatform {
         }
     }
 
-    async fn stop(&self, name: &MemberName) -> Result<(), ProcessError> {
+    async fn stop(&self, name: &MemberName) -> Result<(), SupervisorError> {
         self.members.stop_process(name).await
     }
 
-    async fn recreate(&self, name: &MemberName, template: &MemberConfig) -> Result<(), ProcessError> {
+    async fn recreate(&self, name: &MemberName, template: &MemberConfig) -> Result<(), SupervisorError> {
         self.members.recreate(name, template).await
     }
 
-    async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), ProcessError> {
+    async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), SupervisorError> {
         self.members.snapshot(name, to)
     }
 
-    async fn drain(&self, name: &MemberName, draining: bool) -> Result<(), ProcessError> {
+    async fn drain(&self, name: &MemberName, draining: bool) -> Result<(), SupervisorError> {
         let now = Timestamp::now();
         self.members.edit_member(name, |file| {
             if draining {
@@ -357,7 +357,7 @@ impl Platform for ProcessPlatform {
         })
     }
 
-    async fn discard(&self, name: &MemberName) -> Result<(), ProcessError> {
+    async fn discard(&self, name: &MemberName) -> Result<(), SupervisorError> {
         self.members.stop_process(name).await?;
 
         let member_dir = self.dir.member(name);
@@ -373,7 +373,7 @@ impl Platform for ProcessPlatform {
         Ok(())
     }
 
-    async fn add_authority(&self, side: Side) -> Result<(), ProcessError> {
+    async fn add_authority(&self, side: Side) -> Result<(), SupervisorError> {
         let cluster = self.record_file()?.name;
         let existing = tls::read_authorities(&self.dir, side)?;
         let entries = create_authority(&existing, &cluster, side, &self.members.policy, Timestamp::now())
@@ -382,37 +382,40 @@ impl Platform for ProcessPlatform {
         Ok(tls::change_authorities(&self.dir, side, &entries)?)
     }
 
-    async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<(), ProcessError> {
+    async fn use_authority(&self, side: Side, id: &CaId) -> Result<(), SupervisorError> {
         let trial_result = self.members.try_authority(side, id, None).await?;
-        trial_result.map_err(|error| TlsError::Authority(error.to_string()))?;
+        trial_result.map_err(|error| TlsError::Ca(error.to_string()))?;
 
-        Ok(tls::change_authorities(&self.dir, side, &Authorities::appointing(id))?)
+        Ok(tls::change_authorities(&self.dir, side, &CaSet::appointing(id))?)
     }
 
-    async fn drop_authority(&self, side: Side, id: &AuthorityId) -> Result<(), ProcessError> {
-        Ok(tls::change_authorities(&self.dir, side, &Authorities::without(id))?)
+    async fn drop_authority(&self, side: Side, id: &CaId) -> Result<(), SupervisorError> {
+        Ok(tls::change_authorities(&self.dir, side, &CaSet::without(id))?)
     }
 
-    async fn record_formed(&self, cluster_id: ClusterId) -> Result<(), ProcessError> {
+    async fn record_formed(&self, cluster_id: ClusterId) -> Result<(), SupervisorError> {
         self.edit_record(|record| record.cluster_id = Some(cluster_id))
     }
 
-    async fn record_configurations(&self, configurations: &ConfigurationRecord) -> Result<(), ProcessError> {
+    async fn record_configurations(
+        &self,
+        configurations: &ConfigurationRecord,
+    ) -> Result<(), SupervisorError> {
         let record = RecordFile { configurations: configurations.clone(), ..self.record_file()? };
         Ok(write_private_yaml(&self.dir.record(), &record)?)
     }
 
-    async fn record_join(&self, join: &Join) -> Result<(), ProcessError> {
+    async fn record_join(&self, join: &Join) -> Result<(), SupervisorError> {
         self.edit_record(|record| record.join = Some(Box::new(join.clone())))
     }
 
     /// Does nothing, because every observation rereads the directory.
-    async fn confirm(&self, _: &Step) -> Result<(), ProcessError> {
+    async fn confirm(&self, _: &Step) -> Result<(), SupervisorError> {
         Ok(())
     }
 
     /// Does nothing. Clients connect to each member directly, and the status lists the endpoints to use.
-    async fn serve(&self, _: &[MemberName], _: &[MemberName]) -> Result<(), ProcessError> {
+    async fn serve(&self, _: &[MemberName], _: &[MemberName]) -> Result<(), SupervisorError> {
         Ok(())
     }
 
@@ -428,7 +431,7 @@ impl Platform for ProcessPlatform {
         }
     }
 
-    async fn publish(&self, status: &ClusterStatus) -> Result<(), ProcessError> {
+    async fn publish(&self, status: &ClusterStatus) -> Result<(), SupervisorError> {
         Ok(write_yaml(&self.dir.status(), status)?)
     }
 

@@ -12,7 +12,7 @@ use quorate_plan::{
 use quorate_util::files::{self, FileError};
 
 use crate::supervisor::{
-    Members, ProcessError,
+    Members, SupervisorError,
     cluster_dir::{ClusterDir, MemberDir},
     observe::{member_names, readable_members},
     requests,
@@ -46,7 +46,7 @@ pub(super) fn members(
     supervisor: &Members,
     assumed: &MemberTemplate,
     now: Timestamp,
-) -> Result<(Vec<Member>, BTreeMap<MemberName, Endpoint>), ProcessError> {
+) -> Result<(Vec<Member>, BTreeMap<MemberName, Endpoint>), SupervisorError> {
     let mut observed = Vec::new();
     let mut endpoints = BTreeMap::new();
     for name in member_names(&supervisor.dir)? {

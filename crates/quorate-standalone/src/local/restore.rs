@@ -32,11 +32,11 @@ use quorate_plan::{
 use quorate_util::files::{self, FileError};
 
 use super::{
-    ProcessPlatform,
+    LocalPlatform,
     manifest::{Accepted, desired},
 };
 use crate::supervisor::{
-    Members, ProcessError,
+    Members, SupervisorError,
     binaries::Binaries,
     cluster_dir::ClusterDir,
     first_member,
@@ -72,7 +72,7 @@ pub struct Request<'a> {
 pub enum LoadError {
     /// The work directory cannot be prepared.
     #[error(transparent)]
-    Process(#[from] ProcessError),
+    Process(#[from] SupervisorError),
     /// The new member or its CAs cannot be created.
     #[error(transparent)]
     Step(#[from] StepError),
@@ -112,10 +112,10 @@ pub(crate) async fn load(
 
     let credentials = Box::pin(credentials_to_import(dir, record, origin)).await?;
     if let Some(credentials) = &credentials {
-        import(dir, credentials).map_err(ProcessError::from)?;
+        import(dir, credentials).map_err(SupervisorError::from)?;
     }
 
-    let platform = ProcessPlatform::new(fresh, binaries, first_port);
+    let platform = LocalPlatform::new(fresh, binaries, first_port);
     let mut engine = Engine::new(platform, Policy::default(), Arc::default(), None);
     let name = reserve_seed(&mut engine, seed).await?;
     engine.platform().record_configurations(&seed.configurations).await?;
@@ -139,7 +139,7 @@ pub(crate) async fn load(
 }
 
 /// Describes how clients log in. A new cluster without an admin password gets one, if it needs one.
-fn client_access(dir: &ClusterDir, record: &RecordFile) -> Result<ClientAccess, ProcessError> {
+fn client_access(dir: &ClusterDir, record: &RecordFile) -> Result<ClientAccess, SupervisorError> {
     let recorded = stored_configurations(dir)?.security;
     let desired = desired(dir, record, recorded, &Binaries::default(), Vec::new())?;
     let requires_auth = security::requires_auth(&desired, recorded);
@@ -177,17 +177,20 @@ async fn with_former_members(mut clients: ClientAccess, dir: &ClusterDir) -> Cli
 ///
 /// # Errors
 /// Returns an error if a file is unreadable or corrupt.
-pub async fn observe(dir: &ClusterDir) -> Result<World, ProcessError> {
-    let observed = ProcessPlatform::new(dir.clone(), Binaries::default(), 0).probe()?;
+pub async fn observe(dir: &ClusterDir) -> Result<World, SupervisorError> {
+    let observed = LocalPlatform::new(dir.clone(), Binaries::default(), 0).probe()?;
     Ok(observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await)
 }
 
 /// Like [`observe`], with the spec in `record`. A cluster that is too damaged to observe has no members.
-pub(crate) async fn observe_with_spec(dir: &ClusterDir, record: &RecordFile) -> Result<World, ProcessError> {
+pub(crate) async fn observe_with_spec(
+    dir: &ClusterDir,
+    record: &RecordFile,
+) -> Result<World, SupervisorError> {
     let record = RecordFile { configurations: stored_configurations(dir)?, ..record.clone() };
 
     let observe_in = |dir| {
-        ProcessPlatform::new(dir, Binaries::default(), 0).observe_with(record.clone(), Accepted::default())
+        LocalPlatform::new(dir, Binaries::default(), 0).observe_with(record.clone(), Accepted::default())
     };
     let observed = observe_in(dir.clone()).or_else(|_| observe_in(ClusterDir::new(dir.trial_dir())))?;
     Ok(Box::pin(observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None)).await)
@@ -225,7 +228,7 @@ async fn credentials_to_import(
         return Ok(read().await?);
     }
 
-    let lost_sides = sides_without_ca(dir, record).map_err(ProcessError::from)?;
+    let lost_sides = sides_without_ca(dir, record).map_err(SupervisorError::from)?;
     if lost_sides.is_empty() {
         return Ok(None);
     }
@@ -236,7 +239,7 @@ async fn credentials_to_import(
     for side in Side::ALL.into_iter().filter(|side| !lost_sides.contains(side)) {
         credentials.authorities.get_mut(side).clear();
     }
-    if tls::read_password(dir).map_err(ProcessError::from)?.is_some() {
+    if tls::read_password(dir).map_err(SupervisorError::from)?.is_some() {
         credentials.password = None;
     }
 
@@ -311,7 +314,7 @@ pub(super) fn replaced_exposed_members(dir: &ClusterDir) -> Option<bool> {
 }
 
 /// Reserves the first member. The planner gives it its name and its CAs, as for a new cluster.
-async fn reserve_seed(engine: &mut Engine<ProcessPlatform>, seed: &Seed) -> Result<MemberName, LoadError> {
+async fn reserve_seed(engine: &mut Engine<LocalPlatform>, seed: &Seed) -> Result<MemberName, LoadError> {
     loop {
         let (world, _) = engine.observe().await?;
         let decision = quorate_plan::decide(&world, Timestamp::now());
@@ -332,7 +335,7 @@ async fn reserve_seed(engine: &mut Engine<ProcessPlatform>, seed: &Seed) -> Resu
 
 /// Prepares a work directory in which the seed member is created as if for a new cluster. Member serials
 /// continue from the existing cluster, and the CAs are shared with it.
-fn prepare(dir: &ClusterDir, record: &RecordFile) -> Result<(WorkDir, ClusterDir), ProcessError> {
+fn prepare(dir: &ClusterDir, record: &RecordFile) -> Result<(WorkDir, ClusterDir), SupervisorError> {
     let work = WorkDir::begin(dir.restoring())?;
     let fresh = ClusterDir::new(work.path());
     for path in [dir.tls(), fresh.members()] {
@@ -366,12 +369,12 @@ fn keep_plaintext(dir: &ClusterDir, record: &mut RecordFile) -> Result<(), FileE
     Ok(())
 }
 
-impl ProcessPlatform {
+impl LocalPlatform {
     /// Returns the directory and the peer URL of a member.
     ///
     /// # Errors
     /// Returns an error if the member does not exist.
-    pub fn place(&self, name: &MemberName) -> Result<(PathBuf, String), ProcessError> {
+    pub fn place(&self, name: &MemberName) -> Result<(PathBuf, String), SupervisorError> {
         let (dir, file) = self.members.member(name)?;
         let peer_url = file
             .ports
@@ -389,7 +392,7 @@ impl ProcessPlatform {
         restored: &Restored,
         lineage: Provenance,
         accepted: &RecordFile,
-    ) -> Result<(), ProcessError> {
+    ) -> Result<(), SupervisorError> {
         let (_, peer_url) = self.place(name)?;
         let admission = Admission {
             state: ClusterState::New,
@@ -421,13 +424,13 @@ impl ProcessPlatform {
 /// # Errors
 /// Returns an error if a member cannot be stopped or a file operation fails. Either the data is unchanged, or
 /// the next [`finish`] completes the restore.
-pub async fn switch(members: &Members, prepared: &Path) -> Result<Option<PathBuf>, ProcessError> {
+pub async fn switch(members: &Members, prepared: &Path) -> Result<Option<PathBuf>, SupervisorError> {
     preparation::check_restore(members, prepared).await?;
     finish(&members.dir)?;
     let restored = members.dir.restored();
     if files::exists(&restored)? {
         // An empty directory is left if the last step of a restore is interrupted.
-        fs::remove_dir(&restored).map_err(|_| ProcessError::InTheWay(vec![restored.clone()]))?;
+        fs::remove_dir(&restored).map_err(|_| SupervisorError::InTheWay(vec![restored.clone()]))?;
     }
 
     members.stop_all().await?;

@@ -9,7 +9,7 @@ use quorate_util::files::{self, FileError};
 
 use super::restore;
 use crate::supervisor::{
-    ProcessError, cluster_dir::ClusterDir, observe, own_files, state::RecordFile, tls, work_dir,
+    SupervisorError, cluster_dir::ClusterDir, observe, own_files, state::RecordFile, tls, work_dir,
 };
 
 /// Creates the directory and the cluster record if they do not exist. A record that has not allocated a
@@ -22,7 +22,7 @@ pub fn prepare(
     dir: &ClusterDir,
     manifest: &Manifest,
     defaults: PinnedDefaults,
-) -> Result<RecordFile, ProcessError> {
+) -> Result<RecordFile, SupervisorError> {
     restore::finish(dir)?;
     let members = dir.members();
     fs::create_dir_all(&members).map_err(|error| FileError::io("creating", &members, error))?;
@@ -49,7 +49,7 @@ pub fn prepare(
         return Ok(record);
     }
     if has_members {
-        return Err(ProcessError::RecordMissing(dir.record().display().to_string()));
+        return Err(SupervisorError::RecordMissing(dir.record().display().to_string()));
     }
 
     let record = RecordFile::new(manifest, defaults);

@@ -11,7 +11,7 @@ use quorate_plan::{
     Contents, EtcdVersion, Member, MemberName, Membership, World,
     backups::StoreCheck,
     reading::Reading,
-    recovery::{Finding, Position, Remains, Survivor, narrow},
+    recovery::{Finding, Position, RecoveryInputs, Survivor, narrow},
     restore::losses,
     seed::Seed,
     status::ClusterStatus,
@@ -26,7 +26,7 @@ use crate::{
     backups::query::StoreQuery,
     local::{handover::Handover, restore},
     supervisor::{
-        Members, ProcessError, binaries::Binaries, cluster_dir::ClusterDir, state::RecordFile, survivor,
+        Members, SupervisorError, binaries::Binaries, cluster_dir::ClusterDir, state::RecordFile, survivor,
         work_dir::WorkDir,
     },
 };
@@ -76,12 +76,12 @@ impl Cluster<'_> {
     }
 
     /// Observes the survivors, or only the member `named`, and the backup store. The survivors' snapshots are in `work`.
-    pub async fn remains(
+    pub async fn recovery_inputs(
         &self,
         named: Option<&str>,
         work: &WorkDir,
         on_progress: OnProgress<'_>,
-    ) -> Result<Remains<Data>> {
+    ) -> Result<RecoveryInputs<Data>> {
         on_progress("inspecting", 0, 0);
         let world = Box::pin(inspect(self.dir)).await?;
         let losses = narrow(losses(&world)?, named)?;
@@ -94,7 +94,7 @@ impl Cluster<'_> {
         }
 
         let store = store_end(&world, self.check_store(&world).await);
-        Ok(Remains { survivors, lost: losses.lost, revision: last_revision(self.dir), store })
+        Ok(RecoveryInputs { survivors, lost: losses.lost, revision: last_revision(self.dir), store })
     }
 
     async fn survivor(&self, member: &Member, work: &WorkDir, on_progress: OnProgress<'_>) -> Survivor<Data> {
@@ -231,7 +231,7 @@ impl Cluster<'_> {
 
         let path = ClusterDir::new(work.path()).record();
         let mut record = files::read_yaml(&path)?
-            .ok_or_else(|| ProcessError::RecordMissing(path.display().to_string()))?;
+            .ok_or_else(|| SupervisorError::RecordMissing(path.display().to_string()))?;
         let previous =
             files::read_yaml::<RecordFile>(&self.dir.record())?.and_then(|old| old.provenance().intent);
         let announcement = purpose.declare(&mut record, previous, Some(origin));

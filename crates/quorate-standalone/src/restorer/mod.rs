@@ -24,7 +24,7 @@ use crate::{
     hosts::HostsError,
     local::restore::LoadError,
     supervisor::{
-        ProcessError,
+        SupervisorError,
         binaries::{Binaries, BinaryError},
         first_member,
         state::RecordFile,
@@ -97,7 +97,7 @@ pub enum RestorerError {
     Hosts(#[from] HostsError),
     /// The cluster directory or a member's process cannot be changed.
     #[error(transparent)]
-    Process(#[from] ProcessError),
+    Process(#[from] SupervisorError),
     /// A file operation failed.
     #[error(transparent)]
     File(#[from] FileError),

@@ -14,7 +14,7 @@ use quorate_backup::{EtcdBinaries, Fetched, OnProgress, Origin, Restored};
 use quorate_plan::{
     EtcdVersion, MemberName, World,
     reading::Reading,
-    recovery::{Finding, Remains, Survivor, narrow},
+    recovery::{Finding, RecoveryInputs, Survivor, narrow},
     restore,
     seed::Seed,
 };
@@ -104,7 +104,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// Observes the survivors, or only the member `named`, and the backup store. Each survivor's host keeps a snapshot.
-    pub async fn remains(&self, named: Option<&str>) -> Result<Remains<Data>> {
+    pub async fn recovery_inputs(&self, named: Option<&str>) -> Result<RecoveryInputs<Data>> {
         let state = &self.replica.state;
         let world = self.world().await?;
         let losses = narrow(losses(world)?, named)?;
@@ -120,7 +120,7 @@ impl<'a> Cluster<'a> {
         };
         let (survivors, check) = tokio::join!(survivors, Box::pin(check));
 
-        Ok(Remains { survivors, lost: losses.lost, revision: None, store: store_end(world, check) })
+        Ok(RecoveryInputs { survivors, lost: losses.lost, revision: None, store: store_end(world, check) })
     }
 
     async fn survivor(&self, name: &MemberName, host: &HostEntry) -> Survivor<Data> {

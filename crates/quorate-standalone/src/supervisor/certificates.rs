@@ -13,17 +13,17 @@ use quorate_etcd::{
     http::{Http, HttpError},
     tls_config,
 };
-use quorate_pki::{Authorities, Issued};
+use quorate_pki::{CaSet, Issued};
 use quorate_plan::{
     Side, Sides, TrialError,
     certificates::Certificates,
-    transport::{AuthorityId, Listen},
+    transport::{CaId, Listen},
 };
 use quorate_util::files::FileError;
 
 pub(crate) use super::tls::Names;
 use super::{
-    Members, ProcessError,
+    Members, SupervisorError,
     cluster_dir::MemberDir,
     network::{Network, Site},
     observe::readable_members,
@@ -68,13 +68,13 @@ impl Members {
         })
     }
 
-    fn authorities(&self) -> Result<Sides<Authorities>, FileError> {
+    fn authorities(&self) -> Result<Sides<CaSet>, FileError> {
         let read = |side| tls::read_authorities(&self.dir, side);
         Ok(Sides { peer: read(Side::Peer)?, client: read(Side::Client)? })
     }
 
     /// Returns the credentials for connecting to the members.
-    pub(crate) fn credentials(&self) -> Result<Credentials, ProcessError> {
+    pub(crate) fn credentials(&self) -> Result<Credentials, SupervisorError> {
         let identities = tls::identities(&self.dir, self.authorities()?)?;
         let credentials = self
             .certificates
@@ -84,7 +84,7 @@ impl Members {
     }
 
     /// Returns the state of the CAs and certificates for the planner.
-    pub(crate) fn observe_certificates(&self) -> Result<Sides<Certificates>, ProcessError> {
+    pub(crate) fn observe_certificates(&self) -> Result<Sides<Certificates>, SupervisorError> {
         let authorities = self.authorities()?;
         let members = readable_members(&self.dir)?;
 
@@ -156,7 +156,7 @@ impl Members {
         dir: &MemberDir,
         file: &MemberFile,
         side: Side,
-        authorities: &Authorities,
+        authorities: &CaSet,
     ) -> Result<(), TlsError> {
         if let Some(issued) = tls::next_leaf(
             dir,
@@ -225,7 +225,7 @@ impl Members {
     pub(crate) async fn try_authority(
         &self,
         side: Side,
-        id: &AuthorityId,
+        id: &CaId,
         other: Option<&Endpoint>,
     ) -> Result<Result<(), TrialError>, TlsError> {
         let issuer = tls::read_authority(&self.dir, side, id)?;
@@ -270,7 +270,7 @@ impl Members {
 /// Returns a client that presents `issued` on both the peer and the client port.
 fn trial_client(trusted: &str, issued: &Issued) -> Result<Http, TlsError> {
     let config = tls_config(trusted, Some((&issued.certificate, &issued.key)))
-        .map_err(|error| TlsError::Authority(error.to_string()))?;
+        .map_err(|error| TlsError::Ca(error.to_string()))?;
     let config = Some(Arc::new(config));
     Ok(Http::with(Credentials { peer: config.clone(), client: config, ..Credentials::default() }))
 }

@@ -10,7 +10,7 @@ use super::tls::TlsError;
 /// An error from an operation on the members on this machine.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the field names are self-explanatory")]
-pub enum ProcessError {
+pub enum SupervisorError {
     /// A file could not be read or written.
     #[error(transparent)]
     File(#[from] FileError),

@@ -28,7 +28,7 @@ use rustix::process::Signal;
 use tokio::process::{Child, Command};
 
 use super::{
-    Members, ProcessError,
+    Members, SupervisorError,
     child::ProcessId,
     cluster_dir::MemberDir,
     network::Site,
@@ -64,10 +64,10 @@ impl Members {
         first: u16,
         serial: u64,
         template: &MemberTemplate,
-    ) -> Result<Ports, ProcessError> {
+    ) -> Result<Ports, SupervisorError> {
         let taken: Vec<_> = readable_members(&self.dir)?.into_iter().map(|(_, file)| file.ports).collect();
         let secured = Sides::each(|side| template.transport.get(side).listen == Listen::Tls);
-        ports::choose(first, serial, secured, &taken).ok_or(ProcessError::NoPorts(first))
+        ports::choose(first, serial, secured, &taken).ok_or(SupervisorError::NoPorts(first))
     }
 
     /// Atomically creates the directory of a new member.
@@ -76,7 +76,7 @@ impl Members {
         name: &MemberName,
         ports: Ports,
         template: &MemberTemplate,
-    ) -> Result<(), ProcessError> {
+    ) -> Result<(), SupervisorError> {
         let member_dir = self.dir.member(name);
         let fresh = self.dir.members().join(format!(".{name}.new"));
         let file = new_member_file(name, ports, template);
@@ -91,9 +91,9 @@ impl Members {
     ///
     /// # Errors
     /// Returns an error if `member.yaml` cannot be read.
-    pub fn flags(&self, name: &MemberName) -> Result<Option<Vec<String>>, ProcessError> {
+    pub fn flags(&self, name: &MemberName) -> Result<Option<Vec<String>>, SupervisorError> {
         let (dir, file) = match self.member(name) {
-            Err(ProcessError::File(FileError::Content { .. }) | ProcessError::NoSuchMember(_)) => {
+            Err(SupervisorError::File(FileError::Content { .. }) | SupervisorError::NoSuchMember(_)) => {
                 return Ok(None);
             }
             member => member?,
@@ -107,7 +107,7 @@ impl Members {
     }
 
     /// Starts a member's process if that is safe, or adopts the process if it is already running.
-    pub(super) fn launch(&self, name: &MemberName, check: InitialCheck) -> Result<(), ProcessError> {
+    pub(super) fn launch(&self, name: &MemberName, check: InitialCheck) -> Result<(), SupervisorError> {
         let (dir, mut file) = self.member(name)?;
         if let Some(process) = running(name, &dir)? {
             tracing::info!(member = %name, pid = process.pid, "adopted running etcd process");
@@ -117,7 +117,7 @@ impl Members {
             return Ok(());
         }
 
-        let refuse = |reason: String| ProcessError::NotStarted { name: name.clone(), reason };
+        let refuse = |reason: String| SupervisorError::NotStarted { name: name.clone(), reason };
         let check = self.describe_start(&file, check).runs_check();
         check_data_dir(&dir, &file).map_err(refuse)?;
         let site = Site::for_member(&dir, &file)?;
@@ -183,8 +183,8 @@ impl Members {
         file: &MemberFile,
         site: &Site,
         check: bool,
-    ) -> Result<Command, ProcessError> {
-        let refuse = |reason| ProcessError::NotStarted { name: file.name.clone(), reason };
+    ) -> Result<Command, SupervisorError> {
+        let refuse = |reason| SupervisorError::NotStarted { name: file.name.clone(), reason };
         let Some(admission) = &file.admission else {
             return Err(refuse("it has not been admitted to the cluster yet".into()));
         };
@@ -260,7 +260,7 @@ impl Members {
 
     /// Stops each joining member that has caught up but needs a restart before it accepts clients. The
     /// current pass then starts it again.
-    pub(crate) async fn stop_stalled_joiners(&self) -> Result<(), ProcessError> {
+    pub(crate) async fn stop_stalled_joiners(&self) -> Result<(), SupervisorError> {
         let joiners: Vec<_> = self
             .process_states
             .lock()
@@ -275,7 +275,7 @@ impl Members {
         Ok(())
     }
 
-    async fn stop_if_stalled(&self, name: &MemberName) -> Result<(), ProcessError> {
+    async fn stop_if_stalled(&self, name: &MemberName) -> Result<(), SupervisorError> {
         let Ok((dir, file)) = self.member(name) else {
             return Ok(());
         };
@@ -307,7 +307,7 @@ impl Members {
     /// Stops a member's process. Sends SIGTERM, which makes etcd transfer leadership, and then SIGKILL once
     /// etcd has closed its data files or the timeout has passed. After closing its files, etcd would only
     /// spend another second waiting for its peers to disconnect.
-    pub(crate) async fn stop_process(&self, name: &MemberName) -> Result<(), ProcessError> {
+    pub(crate) async fn stop_process(&self, name: &MemberName) -> Result<(), SupervisorError> {
         let process = {
             let mut process_states = self.process_states.lock();
             let process_state = process_states.entry(name.clone()).or_default();
@@ -324,7 +324,7 @@ impl Members {
             return Ok(());
         };
 
-        let failed = |source| ProcessError::NotStopped(name.clone(), source);
+        let failed = |source| SupervisorError::NotStopped(name.clone(), source);
         let was_serving = self.is_serving(name).await;
 
         let data = member_dir.data();

@@ -12,7 +12,7 @@ use quorate_util::files;
 use tokio::sync::Notify;
 
 use super::{
-    InitialCheck, Names, ProcessError,
+    InitialCheck, Names, SupervisorError,
     binaries::{Binaries, version_of},
     cluster_dir::{ClusterDir, MemberDir},
     network::Site,
@@ -75,10 +75,10 @@ impl Members {
         self.process_states.lock().clear();
     }
 
-    pub(crate) fn member(&self, name: &MemberName) -> Result<(MemberDir, MemberFile), ProcessError> {
+    pub(crate) fn member(&self, name: &MemberName) -> Result<(MemberDir, MemberFile), SupervisorError> {
         let member_dir = self.dir.member(name);
-        let file =
-            files::read_yaml(&member_dir.file())?.ok_or_else(|| ProcessError::NoSuchMember(name.clone()))?;
+        let file = files::read_yaml(&member_dir.file())?
+            .ok_or_else(|| SupervisorError::NoSuchMember(name.clone()))?;
         Ok((member_dir, file))
     }
 
@@ -87,18 +87,18 @@ impl Members {
         &self,
         name: &MemberName,
         edit: impl FnOnce(&mut MemberFile),
-    ) -> Result<(), ProcessError> {
+    ) -> Result<(), SupervisorError> {
         let (dir, mut file) = self.member(name)?;
         edit(&mut file);
         Ok(files::write_private_yaml(&dir.file(), &file)?)
     }
 
     /// Starts a member's process. On failure, records the reason for the status.
-    pub(crate) fn start(&self, name: &MemberName, check: InitialCheck) -> Result<(), ProcessError> {
+    pub(crate) fn start(&self, name: &MemberName, check: InitialCheck) -> Result<(), SupervisorError> {
         let result = self.launch(name, check);
         if let Err(error) = &result {
             let reason = match error {
-                ProcessError::NotStarted { reason, .. } => reason.clone(),
+                SupervisorError::NotStarted { reason, .. } => reason.clone(),
                 other => other.to_string(),
             };
 
@@ -124,7 +124,7 @@ impl Members {
         &self,
         name: &MemberName,
         template: &MemberTemplate,
-    ) -> Result<(), ProcessError> {
+    ) -> Result<(), SupervisorError> {
         self.stop_process(name).await?;
 
         self.edit_member(name, |file| {
@@ -140,7 +140,7 @@ impl Members {
     }
 
     /// Starts taking the snapshot that precedes a minor version change.
-    pub(crate) fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), ProcessError> {
+    pub(crate) fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), SupervisorError> {
         let (dir, file) = self.member(name)?;
         let url = Site::for_member(&dir, &file)?.endpoint(&file.transport).client_url;
         let precheck = self
@@ -174,7 +174,7 @@ impl Members {
     ///
     /// # Errors
     /// Returns an error if a process cannot be stopped.
-    pub async fn stop_all(&self) -> Result<(), ProcessError> {
+    pub async fn stop_all(&self) -> Result<(), SupervisorError> {
         for name in observe::member_names(&self.dir)? {
             self.process_states.lock().entry(name).or_default();
         }
@@ -186,7 +186,7 @@ impl Members {
     ///
     /// # Errors
     /// Returns an error if a process cannot be stopped.
-    pub(crate) async fn stop_known(&self) -> Result<(), ProcessError> {
+    pub(crate) async fn stop_known(&self) -> Result<(), SupervisorError> {
         #[expect(clippy::disallowed_methods, reason = "the leader only determines the order")]
         let leader = files::read_yaml::<ClusterStatus>(&self.dir.status())
             .ok()

@@ -38,7 +38,7 @@ pub mod tls;
 pub mod work_dir;
 
 pub(crate) use self::{certificates::Names, launch::InitialCheck, preparation::required_space};
-pub use self::{error::ProcessError, failures::Failures, members::Members};
+pub use self::{error::SupervisorError, failures::Failures, members::Members};
 
 /// Returns whether a field has its default value, and so is omitted from a file.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

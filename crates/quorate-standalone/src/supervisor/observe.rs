@@ -11,7 +11,7 @@ use quorate_util::{
 };
 
 use super::{
-    Members, ProcessError,
+    Members, SupervisorError,
     child::{self, ProcessId},
     cluster_dir::{ClusterDir, MemberDir},
     process_state::ProcessState,
@@ -59,7 +59,7 @@ impl Members {
         &self,
         file: &mut MemberFile,
         now: Timestamp,
-    ) -> Result<(Process, Data), ProcessError> {
+    ) -> Result<(Process, Data), SupervisorError> {
         let member_dir = self.dir.member(&file.name);
         let mut process_states = self.process_states.lock();
         let process_state = match process_states.entry(file.name.clone()) {
@@ -148,9 +148,9 @@ pub(super) fn running(name: &MemberName, member_dir: &MemberDir) -> Result<Optio
 /// Returns an error if the member is already running in another directory. Two instances with the same member
 /// ID cast conflicting votes, and `up` in a copied directory would mistake the members on its ports for its
 /// own.
-pub(crate) fn refuse_copy(name: &MemberName, member_dir: &MemberDir) -> Result<(), ProcessError> {
+pub(crate) fn refuse_copy(name: &MemberName, member_dir: &MemberDir) -> Result<(), SupervisorError> {
     if let Some((pid, path)) = child::find_elsewhere(name, member_dir.root())? {
-        return Err(ProcessError::RunsElsewhere { name: name.clone(), process: pid, location: path });
+        return Err(SupervisorError::RunsElsewhere { name: name.clone(), process: pid, location: path });
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use rustix::{
 use tokio::process::Command;
 
 use super::{
-    Members, ProcessError,
+    Members, SupervisorError,
     cluster_dir::{ClusterDir, MemberDir},
     launch::new_member_file,
     network::{Network, Site},
@@ -72,7 +72,7 @@ impl Members {
         let mut command =
             self.start_command(&self.dir.member(&name), &file, &site, true)
                 .map_err(|error| match error {
-                    ProcessError::NotStarted { reason, .. } => rejected(reason),
+                    SupervisorError::NotStarted { reason, .. } => rejected(reason),
                     error => trial_error(error),
                 })?;
         command.current_dir(working_dir);
@@ -85,7 +85,7 @@ impl Members {
         name: &MemberName,
         template: &MemberTemplate,
         site: Option<Site>,
-    ) -> Result<Command, ProcessError> {
+    ) -> Result<Command, SupervisorError> {
         let (dir, current) = self.member(name)?;
         let MemberTemplate { version, options, transport } = template.clone();
         let current_site = Site::for_member(&dir, &current)?;
@@ -97,13 +97,13 @@ impl Members {
 
         check_files(&dir)?;
         ports::check(&site, &next.transport, &own_sockets)
-            .map_err(|reason| ProcessError::NotStarted { name: name.clone(), reason })?;
+            .map_err(|reason| SupervisorError::NotStarted { name: name.clone(), reason })?;
         self.try_certificates(&dir, &next, &site.network)?;
         self.start_command(&dir, &next, &site, true)
     }
 
     /// Checks that a new member can be created, and can receive a database of this size.
-    pub(crate) fn prepare_new(&self, template: &MemberTemplate, bytes: u64) -> Result<(), ProcessError> {
+    pub(crate) fn prepare_new(&self, template: &MemberTemplate, bytes: u64) -> Result<(), SupervisorError> {
         let dir = self.dir.members();
         let failed = |error| FileError::io("creating a member in", &dir, error);
         fs::create_dir_all(&dir).and_then(|()| try_write(&dir)).map_err(failed)?;
@@ -132,9 +132,9 @@ fn check_disk_space(dir: &Path, needed: u64) -> io::Result<()> {
 }
 
 /// A timeout shows a slow machine, and says nothing about the change.
-fn trial_error(error: ProcessError) -> TrialError {
+fn trial_error(error: SupervisorError) -> TrialError {
     match &error {
-        ProcessError::File(FileError::Io { source, .. }) if source.kind() == io::ErrorKind::TimedOut => {
+        SupervisorError::File(FileError::Io { source, .. }) if source.kind() == io::ErrorKind::TimedOut => {
             TrialError::Unknown(error.to_string())
         }
         _ => rejected(error),
@@ -179,7 +179,7 @@ pub(crate) fn database_size(dir: &MemberDir) -> Option<u64> {
 }
 
 /// Checks that this process can move the restore in `prepared` into place, and can start its member.
-pub(crate) async fn check_restore(current: &Members, prepared: &Path) -> Result<(), ProcessError> {
+pub(crate) async fn check_restore(current: &Members, prepared: &Path) -> Result<(), SupervisorError> {
     let dir = &current.dir;
     for path in [dir.root(), prepared, &dir.members(), &dir.replaced()] {
         check_permission(path)?;
@@ -201,7 +201,7 @@ pub(crate) async fn check_restore(current: &Members, prepared: &Path) -> Result<
             let command = current.start_command(&member_dir, &file, &site, true)?;
             Box::pin(current.trials.run_to_end(&command, Some(member_dir.root())))
                 .await
-                .map_err(|error| ProcessError::NotStarted { name, reason: error.to_string() })?;
+                .map_err(|error| SupervisorError::NotStarted { name, reason: error.to_string() })?;
             current.try_certificates(&member_dir, &file, &site.network)?;
         }
     }

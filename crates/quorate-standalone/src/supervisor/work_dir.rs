@@ -11,7 +11,7 @@ use std::{
 use quorate_util::files::FileError;
 use rustix::process::Signal;
 
-use super::{ProcessError, child};
+use super::{SupervisorError, child};
 
 /// How often to check whether a killed process has exited, which takes milliseconds.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -32,13 +32,13 @@ impl WorkDir {
     ///
     /// # Errors
     /// Returns an error if another command holds the lock or a file operation fails.
-    pub fn begin(dir: PathBuf) -> Result<Self, ProcessError> {
+    pub fn begin(dir: PathBuf) -> Result<Self, SupervisorError> {
         fs::create_dir_all(&dir).map_err(|error| FileError::io("creating", &dir, error))?;
 
         let locked_dir = File::open(&dir).map_err(|error| FileError::io("opening", &dir, error))?;
         match locked_dir.try_lock() {
             Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(ProcessError::AtWork(dir)),
+            Err(TryLockError::WouldBlock) => return Err(SupervisorError::AtWork(dir)),
             Err(TryLockError::Error(error)) => return Err(FileError::io("locking", &dir, error).into()),
         }
 
@@ -52,10 +52,10 @@ impl WorkDir {
     ///
     /// # Errors
     /// Returns an error if a file operation fails.
-    pub async fn begin_when_unlocked(dir: PathBuf) -> Result<Self, ProcessError> {
+    pub async fn begin_when_unlocked(dir: PathBuf) -> Result<Self, SupervisorError> {
         loop {
             match Self::begin(dir.clone()) {
-                Err(ProcessError::AtWork(_)) => tokio::time::sleep(LOCK_INTERVAL).await,
+                Err(SupervisorError::AtWork(_)) => tokio::time::sleep(LOCK_INTERVAL).await,
                 result => return result,
             }
         }

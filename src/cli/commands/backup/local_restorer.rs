@@ -4,7 +4,7 @@ use std::{ops::ControlFlow, path::Path, time::Duration};
 
 use quorate_api::{BackupSource, manifest::Manifest};
 use quorate_backup::{Origin, Restored};
-use quorate_plan::{recovery::Remains, status::ConditionType};
+use quorate_plan::{recovery::RecoveryInputs, status::ConditionType};
 use quorate_standalone::{
     access::ClusterAccess,
     local::{handover::Answer, manifest::follow_in},
@@ -12,13 +12,15 @@ use quorate_standalone::{
         Purpose,
         local::{Cluster, DEFAULT_PORT, Data, Loaded, last_revision},
     },
-    supervisor::{ProcessError, cluster_dir::ClusterDir, lock::Lock, state::RecordFile, work_dir::WorkDir},
+    supervisor::{
+        SupervisorError, cluster_dir::ClusterDir, lock::Lock, state::RecordFile, work_dir::WorkDir,
+    },
 };
 use quorate_util::{files, subprocess::quoted};
 
 use super::{
     preview, restore as command,
-    restore::{MOVED_ASIDE, PlaceArgs, Receiver, print_notes},
+    restore::{FirstMemberArgs, MOVED_ASIDE, Receiver, print_notes},
 };
 use crate::cli::{
     client::{
@@ -44,7 +46,7 @@ pub(crate) struct LocalRestorer<'a> {
     desired: (String, Manifest),
     /// The manifest's file, if `-f` names one.
     file: Option<&'a Path>,
-    args: &'a PlaceArgs,
+    args: &'a FirstMemberArgs,
     /// The lock, the cluster record and the survivors' snapshots, during a recovery.
     recovery: Option<(Lock, RecordFile, WorkDir)>,
 }
@@ -54,7 +56,7 @@ impl<'a> LocalRestorer<'a> {
         dir: ClusterDir,
         desired: (String, Manifest),
         file: Option<&'a Path>,
-        args: &'a PlaceArgs,
+        args: &'a FirstMemberArgs,
     ) -> Self {
         Self { dir, desired, file, args, recovery: None }
     }
@@ -124,17 +126,18 @@ impl Restorer for LocalRestorer<'_> {
         print_notes(note.as_slice())
     }
 
-    async fn remains(&mut self, named: Option<&str>) -> Result<Remains<Data>, CommandError> {
+    async fn recovery_inputs(&mut self, named: Option<&str>) -> Result<RecoveryInputs<Data>, CommandError> {
         let (lock, record) = cluster_dir::open(&self.dir, &self.desired, None, &self.args.etcd).await?;
 
         let work = WorkDir::begin(self.dir.verifying())?;
         let progress = Progress::new();
         let on_progress = |stage, done, total| progress.show(stage, done, total);
         let cluster = cluster(&self.dir, &record, self.args);
-        let remains = stoppable(async { Ok(cluster.remains(named, &work, &on_progress).await?) }).await?;
+        let recovery_inputs =
+            stoppable(async { Ok(cluster.recovery_inputs(named, &work, &on_progress).await?) }).await?;
 
         self.recovery = Some((lock, record, work));
-        Ok(remains)
+        Ok(recovery_inputs)
     }
 
     async fn replace(self, data: Data, purpose: Purpose, deadline: Deadline) -> Result<(), CommandError> {
@@ -181,7 +184,7 @@ impl Restorer for LocalRestorer<'_> {
     }
 }
 
-fn cluster<'a>(dir: &'a ClusterDir, record: &'a RecordFile, args: &'a PlaceArgs) -> Cluster<'a> {
+fn cluster<'a>(dir: &'a ClusterDir, record: &'a RecordFile, args: &'a FirstMemberArgs) -> Cluster<'a> {
     Cluster { dir, record, etcd: &args.etcd, port: args.port }
 }
 
@@ -204,12 +207,12 @@ pub(crate) async fn replace_data(
 async fn replace_while_running(
     dir: &ClusterDir,
     origin: &Origin,
-    args: &PlaceArgs,
+    args: &FirstMemberArgs,
     purpose: Purpose,
     deadline: Deadline,
 ) -> Result<(), CommandError> {
     let record = files::read_yaml(&dir.record())?
-        .ok_or_else(|| ProcessError::RecordMissing(dir.record().display().to_string()))?;
+        .ok_or_else(|| SupervisorError::RecordMissing(dir.record().display().to_string()))?;
     let loaded = load(cluster(dir, &record, args), origin, purpose, deadline).await?;
     let announcement = loaded.announcement.clone();
     let (mut restored, handover) = loaded.hand_over(dir)?;

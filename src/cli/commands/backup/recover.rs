@@ -5,11 +5,11 @@ use std::time::Duration;
 use clap::Args;
 use quorate_plan::{
     reading::Reading,
-    recovery::{Choice, Finding, Remains, StoreEnd, StoreReading, choose},
+    recovery::{Choice, Finding, RecoveryInputs, StoreEnd, StoreReading, choose},
 };
 use quorate_standalone::restorer::Purpose;
 
-use super::restore::{PlaceArgs, confirm, confirm_async};
+use super::restore::{FirstMemberArgs, confirm, confirm_async};
 use crate::cli::{
     ClusterArgs,
     client::restorer::Restorer,
@@ -29,7 +29,7 @@ pub(crate) struct RecoverArgs {
     #[arg(long, value_name = "NAME")]
     pub member: Option<String>,
     #[command(flatten)]
-    pub(crate) first_member: PlaceArgs,
+    pub(crate) first_member: FirstMemberArgs,
     /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
@@ -42,7 +42,8 @@ pub(crate) struct RecoverArgs {
 }
 
 pub(crate) async fn run<R: Restorer>(mut cluster: R, args: &RecoverArgs) -> Result<(), CommandError> {
-    let Remains { survivors, lost, revision, store } = cluster.remains(args.member.as_deref()).await?;
+    let RecoveryInputs { survivors, lost, revision, store } =
+        cluster.recovery_inputs(args.member.as_deref()).await?;
     for survivor in &survivors {
         if let Reading::Current(Finding::Damaged(damage)) = &survivor.finding {
             exit::note(&format!("cannot use the data of member {}: {damage}", survivor.name));

@@ -79,7 +79,7 @@ pub(crate) struct RestoreArgs {
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
     pub file: Option<PathBuf>,
     #[command(flatten)]
-    pub first_member: PlaceArgs,
+    pub first_member: FirstMemberArgs,
     /// Skip the confirmation prompt.
     #[arg(long)]
     pub yes: bool,
@@ -199,7 +199,7 @@ pub(crate) fn qualified_name(name: &str) -> String {
 
 /// The etcd binary and port for the first member of a restored cluster.
 #[derive(Debug, Args)]
-pub(crate) struct PlaceArgs {
+pub(crate) struct FirstMemberArgs {
     /// An etcd binary, with etcdutl in the same directory. Repeat for each version. Defaults to `etcd` in
     /// PATH.
     #[arg(long, env = "QUORATE_ETCD", value_delimiter = ':', value_name = "PATH")]

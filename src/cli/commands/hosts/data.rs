@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use quorate_api::BackupSource;
-use quorate_plan::recovery::Remains;
+use quorate_plan::recovery::RecoveryInputs;
 use quorate_standalone::{
     hosts::admin::Admin,
     restorer::{
@@ -96,8 +96,8 @@ impl Restorer for HostsRestorer<'_> {
         restore::print_notes(note.as_slice())
     }
 
-    async fn remains(&mut self, named: Option<&str>) -> Result<Remains<Data>, CommandError> {
-        Ok(self.cluster.remains(named).await?)
+    async fn recovery_inputs(&mut self, named: Option<&str>) -> Result<RecoveryInputs<Data>, CommandError> {
+        Ok(self.cluster.recovery_inputs(named).await?)
     }
 
     async fn replace(self, data: Data, purpose: Purpose, deadline: Deadline) -> Result<(), CommandError> {

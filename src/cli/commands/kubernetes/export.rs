@@ -5,7 +5,7 @@ use quorate_kubernetes::{
     admin::{export::deployment, has_empty_dirs},
     labels,
 };
-use quorate_pki::{Authorities, Password};
+use quorate_pki::{CaSet, Password};
 use quorate_plan::{Side, Sides};
 use quorate_util::{subprocess::quoted, yaml};
 
@@ -37,7 +37,7 @@ pub(crate) async fn export(target: &Target, name: Option<&str>) -> Result<Export
     let mut authorities = Sides::default();
     for side in Side::ALL {
         let secret = server.secret(&labels::authority_secret(&name, side)).await?;
-        *authorities.get_mut(side) = Authorities::from_entries(&secret);
+        *authorities.get_mut(side) = CaSet::from_entries(&secret);
     }
     let login = server.secret(&labels::login_secret(&name)).await?;
     let password = Password::from_login(login.get("username"), login.get("password"));

@@ -15,7 +15,7 @@ use quorate_kubernetes::{
 };
 use quorate_plan::{
     OperationKind,
-    recovery::{Remains, choose},
+    recovery::{RecoveryInputs, choose},
     status::{ClusterStatus, ConditionType},
 };
 use quorate_standalone::restorer::Purpose;
@@ -208,7 +208,9 @@ impl Restorer for KubernetesRestorer {
         };
 
         // The operator takes this request for a recovery.
-        for survivor in choose(replace_data::remains(&self.cluster, Some(member))?.survivors)?.candidates {
+        for survivor in
+            choose(replace_data::recovery_inputs(&self.cluster, Some(member))?.survivors)?.candidates
+        {
             exit::print(&format!("backup    the volume of member {survivor}\n"))?;
         }
         exit::print(
@@ -216,13 +218,16 @@ impl Restorer for KubernetesRestorer {
         )
     }
 
-    async fn remains(&mut self, named: Option<&str>) -> Result<Remains<BackupSource>, CommandError> {
-        let remains = replace_data::remains(&self.cluster, named)?;
+    async fn recovery_inputs(
+        &mut self,
+        named: Option<&str>,
+    ) -> Result<RecoveryInputs<BackupSource>, CommandError> {
+        let recovery_inputs = replace_data::recovery_inputs(&self.cluster, named)?;
         let progress = Progress::new();
         let store =
             read_store_end(&self.server, &self.cluster, &|text| progress.set_message(text), &exit::warn)
                 .await;
-        Ok(Remains { store, ..remains })
+        Ok(RecoveryInputs { store, ..recovery_inputs })
     }
 
     async fn replace(

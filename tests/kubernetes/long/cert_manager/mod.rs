@@ -8,7 +8,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_pki::{Authority, Certificate, Issued};
+use quorate_pki::{Ca, Certificate, Issued};
 use quorate_plan::{status::ClusterStatus, transport::Listen};
 use quorate_test::{
     SECONDS,
@@ -97,7 +97,7 @@ fn apply(namespace: &TestNamespace, peer: &str, client: &str) {
     namespace.apply("demo", &format!("size: 3\nauth: {{mode: Enabled}}\n{tls}"));
 }
 
-fn apply_ca(namespace: &TestNamespace, name: &str, ca: &Authority) {
+fn apply_ca(namespace: &TestNamespace, name: &str, ca: &Ca) {
     let pair = Issued { certificate: ca.certificate().into(), key: ca.key().clone() };
     apply_secret(namespace, name, ca.certificate(), &pair);
 }
@@ -199,7 +199,7 @@ fn certificates_are_renewed_and_follow_two_renewals_of_the_ca() {
 fn certificates_that_would_outlive_their_ca_are_renewed_early() {
     let namespace = TestNamespace::new("quorate-ca-expiry");
     let _manager = CertManager::start(&namespace);
-    apply_ca(&namespace, "ours", &Authority::generate("ours", Timestamp::now(), SECONDS(720)).unwrap());
+    apply_ca(&namespace, "ours", &Ca::generate("ours", Timestamp::now(), SECONDS(720)).unwrap());
     apply(&namespace, ISSUED, ISSUED);
     namespace.wait_ready("demo", 3);
     let (mount, renewed) = (Mount::new(&namespace), authority("ours"));
@@ -261,7 +261,7 @@ fn the_source_of_certificates_changes_without_plain_text() {
 
     apply(&namespace, ISSUED, "mode: Managed");
     eventually("a managed CA is created", || secret(&namespace, "demo-client-ca").is_some());
-    let managed = quorate_pki::Authorities::of(&secret(&namespace, "demo-client-ca").unwrap()).bundle();
+    let managed = quorate_pki::CaSet::of(&secret(&namespace, "demo-client-ca").unwrap()).bundle();
     wait_for_cas(&namespace, &mount, [&manager.root(), &managed]);
     assert_no_failed_write(load);
     assert_no_key_is_exposed(kubectl, "quorate-system");

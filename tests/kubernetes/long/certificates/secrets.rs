@@ -1,7 +1,7 @@
 //! Lost Secrets, and certificates that would not work.
 
 use jiff::Timestamp;
-use quorate_pki::{Authority, Certificate, Issued, SecretKey};
+use quorate_pki::{Ca, Certificate, Issued, SecretKey};
 use quorate_test::{kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace};
 
 use crate::{
@@ -75,7 +75,7 @@ fn constrained_ca() -> Issued {
 }
 
 /// Reissues a certificate with an extension that the operator ignores, and that etcd cannot parse.
-fn with_malformed_policies(ca: &Authority, like: &Issued) -> Issued {
+fn with_malformed_policies(ca: &Ca, like: &Issued) -> Issued {
     let issuer = rcgen::Issuer::from_ca_cert_pem(
         ca.certificate(),
         rcgen::KeyPair::from_pem(ca.key().reveal()).unwrap(),

@@ -230,14 +230,14 @@ impl Administrator {
     pub fn choose(&mut self) -> Checked {
         self.back_up()?;
         self.production.succeed(&["backup", "choose"])?;
-        self.model.has_rival = false;
+        self.model.has_competitor = false;
         self.model.in_doubt = false;
         Ok(())
     }
 
     /// Returns the backup that a restore would use, with its revision, if the model expects `BackedUp` to be True.
     fn newest_backup(&self) -> Checked<Option<(BackupLocation, i64)>> {
-        if self.model.has_rival || !self.model.protected || !self.production.status().is("BackedUp") {
+        if self.model.has_competitor || !self.model.protected || !self.production.status().is("BackedUp") {
             return Ok(None);
         }
 

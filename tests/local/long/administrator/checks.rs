@@ -78,7 +78,7 @@ impl Administrator {
             let status = self.production.status();
             let is_backed_up = status.is("BackedUp");
             if !is_backed_up
-                && !self.model.has_rival
+                && !self.model.has_competitor
                 && message(&status, "BackedUp").contains("backup choose")
             {
                 return Err("the status asks for a choice that was declared".to_owned());
@@ -98,7 +98,7 @@ impl Administrator {
         // Nor does it learn of a rival any sooner.
         let restored = Kind::FalselyBackedUp.unless_within(HANG_TIMEOUT, || {
             match self.restore_from_store(&site, &meant, None, false) {
-                Err(failure) if self.model.has_rival && failure.kind == Kind::Refused => {
+                Err(failure) if self.model.has_competitor && failure.kind == Kind::Refused => {
                     if self.production.status().is("BackedUp") {
                         Err(failure.details)
                     } else {

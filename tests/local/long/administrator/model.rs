@@ -36,7 +36,7 @@ pub struct Model {
     /// Whether the store has a backup of production.
     pub protected: bool,
     /// Whether the store has another history that nobody has declared to be a drill or to have ended.
-    pub has_rival: bool,
+    pub has_competitor: bool,
     /// Whether production itself may not be the history that is meant.
     pub in_doubt: bool,
 }
@@ -129,7 +129,7 @@ impl Model {
         self.floor = self.index();
         self.logged = None;
         self.protected = false;
-        self.has_rival = false;
+        self.has_competitor = false;
         self.in_doubt = false;
     }
 

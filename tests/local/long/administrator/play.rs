@@ -423,7 +423,7 @@ impl Administrator {
         self.model.rolled_back(index);
         // A cluster that was declared to have a successor is back.
         if cluster_id != self.production.ready.cluster_id {
-            self.model.has_rival = true;
+            self.model.has_competitor = true;
             self.model.in_doubt = true;
         }
 

@@ -76,7 +76,7 @@ impl Administrator {
 
     /// Restores into a directory that has no cluster. `intent` is `--drill` or `--supersede`.
     pub fn restore_new(&self, site: &Site, meant: &Meant, intent: Option<&str>) -> Checked<Option<Outcome>> {
-        self.restore_from_store(site, meant, intent, self.model.has_rival)
+        self.restore_from_store(site, meant, intent, self.model.has_competitor)
     }
 
     /// Like [`Self::restore_new`]. Names a timeline after a refusal only if the store may be `ambiguous`.
@@ -126,7 +126,7 @@ impl Administrator {
 
         site.start()?;
         self.identify(&meant, &site.settle()?.1, &outcome)?;
-        self.model.has_rival |= !(marked && self.declares_intent);
+        self.model.has_competitor |= !(marked && self.declares_intent);
         write_and_back_up(&mut site, "drill")
     }
 
@@ -140,7 +140,7 @@ impl Administrator {
         let files = self.keys.each_ref().map(|(file, _)| file);
         let port = site.up.port.to_string();
         let outcome =
-            request_state(&meant, self.model.has_rival.then_some(&self.cluster_ids), |at, timeline| {
+            request_state(&meant, self.model.has_competitor.then_some(&self.cluster_ids), |at, timeline| {
                 site.manifest.bootstrap = Some(json!({
                     "store": {"url": self.safe("store")}, "at": at, "timeline": timeline, "drill": true,
                     "identity": {"files": files},
@@ -167,7 +167,7 @@ impl Administrator {
     }
 
     pub fn refresh_staging(&mut self) -> Checked {
-        if self.model.has_rival {
+        if self.model.has_competitor {
             return Ok(());
         }
         let mut staging = self.copy_site(Manifest { store: None, ..self.production.manifest.clone() });
@@ -213,7 +213,7 @@ impl Administrator {
 
     /// A cluster follows its own history, if the store knows the cluster.
     fn is_ambiguous_in_place(&self) -> bool {
-        self.model.in_doubt || (self.model.has_rival && !self.declares_intent)
+        self.model.in_doubt || (self.model.has_competitor && !self.declares_intent)
     }
 
     fn replaced(&mut self, revision: i64, data: Data) -> Checked {
@@ -309,7 +309,7 @@ impl Administrator {
         let index = self.identify(&meant, &data, &outcome.expect("a reachable state is restored"))?;
         self.model.abandon_after(index);
         // Production has now declared which history continues.
-        self.model.has_rival = !self.declares_intent;
+        self.model.has_competitor = !self.declares_intent;
         self.replaced(revision, data)
     }
 
@@ -317,7 +317,7 @@ impl Administrator {
         let files = self.keys.each_ref().map(|(file, _)| file);
         let mut from =
             json!({"store": {"url": self.safe("store")}, "optional": true, "identity": {"files": files}});
-        request_state(meant, self.model.has_rival.then_some(&self.cluster_ids), |_, timeline| {
+        request_state(meant, self.model.has_competitor.then_some(&self.cluster_ids), |_, timeline| {
             if let Some(timeline) = timeline {
                 from["timeline"] = timeline.into();
             }

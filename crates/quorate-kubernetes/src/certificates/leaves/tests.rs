@@ -23,27 +23,23 @@ fn apply(entries: Entries, data: &mut BTreeMap<String, String>) {
 }
 
 /// Adds a CA to the entries in `stored`.
-fn add_ca(stored: &mut BTreeMap<String, String>, at: Timestamp) -> Authorities {
+fn add_ca(stored: &mut BTreeMap<String, String>, at: Timestamp) -> CaSet {
     let known = if stored.is_empty() {
-        Authorities::default()
+        CaSet::default()
     } else {
-        Authorities::from_entries(stored)
+        CaSet::from_entries(stored)
     };
     apply(known.with_another("demo", at, 10 * YEAR).unwrap(), stored);
-    Authorities::from_entries(stored)
+    CaSet::from_entries(stored)
 }
 
-fn source(authorities: Authorities) -> CertificateSource {
+fn source(authorities: CaSet) -> CertificateSource {
     CertificateSource { authorities, ..CertificateSource::default() }
 }
 
 /// Returns an external source with one certificate for members and clients, signed by `signs`.
 /// `authorities` is its CA bundle, and `trusted` lists the CAs that the members trust.
-fn external_source(
-    signs: &pki::Authority,
-    authorities: &[&pki::Authority],
-    trusted: &[&pki::Authority],
-) -> CertificateSource {
+fn external_source(signs: &pki::Ca, authorities: &[&pki::Ca], trusted: &[&pki::Ca]) -> CertificateSource {
     let request = Request { common_name: "all".into(), names: vec!["*.demo-peers".into()] };
     let issued = signs.issue(&request, now(), YEAR).unwrap();
     let entries = [
@@ -66,11 +62,11 @@ fn external_source(
     }
 }
 
-fn ids(known: &Authorities) -> Vec<AuthorityId> {
+fn ids(known: &CaSet) -> Vec<CaId> {
     known.certificates().into_iter().map(|ca| ca.id).collect()
 }
 
-fn member(peers: &[AuthorityId]) -> EtcdMember {
+fn member(peers: &[CaId]) -> EtcdMember {
     let spec: EtcdMemberSpec = serde_json::from_value(serde_json::json!({
         "cluster": "demo", "clusterUid": "c", "serial": 1, "version": "3.6.16", "image": "etcd",
     }))
@@ -81,21 +77,11 @@ fn member(peers: &[AuthorityId]) -> EtcdMember {
     member
 }
 
-fn due(
-    member: &EtcdMember,
-    data: &SecretData,
-    peer: Authorities,
-    at: Timestamp,
-) -> Result<Vec<String>, String> {
+fn due(member: &EtcdMember, data: &SecretData, peer: CaSet, at: Timestamp) -> Result<Vec<String>, String> {
     entries(member, data, peer, at).map(|entries| entries.into_keys().collect())
 }
 
-fn entries(
-    member: &EtcdMember,
-    data: &SecretData,
-    peer: Authorities,
-    at: Timestamp,
-) -> Result<Entries, String> {
+fn entries(member: &EtcdMember, data: &SecretData, peer: CaSet, at: Timestamp) -> Result<Entries, String> {
     let known = Sides { peer: source(peer), client: CertificateSource::default() };
     let names = |side| render::certificate_names("demo", "ns", "cluster.local", "demo-a", side);
     member_entries(member, data, &known, names, &[], at, YEAR).map_err(|error| error.to_string())
@@ -113,17 +99,15 @@ fn a_member_gets_a_certificate_and_keeps_it_until_renewal() {
     for name in ["demo-a.demo-peers.ns.svc.cluster.local", "demo-peers.ns.svc.cluster.local", "127.0.0.1"] {
         assert!(leaf.names.iter().any(|san| san == name), "{name}: {:?}", leaf.names);
     }
-    let again = |data: &SecretData, at| due(&member, data, Authorities::from_entries(&stored), at).unwrap();
+    let again = |data: &SecretData, at| due(&member, data, CaSet::from_entries(&stored), at).unwrap();
     assert_eq!(again(&data, now()), [""; 0]);
     assert_eq!(again(&data, now() + YEAR * 2 / 3), ["peer.crt", "peer.key"], "renewed in time");
     let mut corrupt = data.clone();
     corrupt.insert("peer.key".into(), "garbage".into());
     assert_eq!(again(&corrupt, now()), ["peer.crt", "peer.key"]);
-    assert!(
-        observe_member_leaf("demo-a", &corrupt, Side::Peer, &Authorities::from_entries(&stored)).is_none()
-    );
+    assert!(observe_member_leaf("demo-a", &corrupt, Side::Peer, &CaSet::from_entries(&stored)).is_none());
     assert_eq!(
-        observe_member_leaf("demo-a", &data, Side::Peer, &Authorities::from_entries(&stored))
+        observe_member_leaf("demo-a", &data, Side::Peer, &CaSet::from_entries(&stored))
             .unwrap()
             .holder,
         "demo-a"
@@ -135,23 +119,23 @@ fn the_ca_bundle_follows_the_member_template_through_a_rotation() {
     let mut stored = BTreeMap::new();
     let old = ids(&add_ca(&mut stored, now()));
     let mut data = SecretData::new();
-    apply(entries(&member(&old), &data, Authorities::from_entries(&stored), now()).unwrap(), &mut data);
+    apply(entries(&member(&old), &data, CaSet::from_entries(&stored), now()).unwrap(), &mut data);
     let later = now() + Duration::from_secs(60);
     let both = ids(&add_ca(&mut stored, later));
     assert_eq!(
-        due(&member(&old), &data, Authorities::from_entries(&stored), later).unwrap(),
+        due(&member(&old), &data, CaSet::from_entries(&stored), later).unwrap(),
         [""; 0],
         "same template"
     );
-    apply(entries(&member(&both), &data, Authorities::from_entries(&stored), later).unwrap(), &mut data);
+    apply(entries(&member(&both), &data, CaSet::from_entries(&stored), later).unwrap(), &mut data);
     assert_eq!(pki::bundle(&data["peer-ca.crt"]).unwrap().len(), 2);
-    apply(Authorities::appointing(&both[1]), &mut stored);
-    let files = due(&member(&both), &data, Authorities::from_entries(&stored), later).unwrap();
+    apply(CaSet::appointing(&both[1]), &mut stored);
+    let files = due(&member(&both), &data, CaSet::from_entries(&stored), later).unwrap();
     assert_eq!(files, ["peer.crt", "peer.key"], "reissued");
-    apply(entries(&member(&both), &data, Authorities::from_entries(&stored), later).unwrap(), &mut data);
-    apply(Authorities::without(&both[0]), &mut stored);
-    assert_eq!(due(&member(&both), &data, Authorities::from_entries(&stored), later).unwrap(), [""; 0]);
-    let files = due(&member(&both[1..]), &data, Authorities::from_entries(&stored), later).unwrap();
+    apply(entries(&member(&both), &data, CaSet::from_entries(&stored), later).unwrap(), &mut data);
+    apply(CaSet::without(&both[0]), &mut stored);
+    assert_eq!(due(&member(&both), &data, CaSet::from_entries(&stored), later).unwrap(), [""; 0]);
+    let files = due(&member(&both[1..]), &data, CaSet::from_entries(&stored), later).unwrap();
     assert_eq!(files, ["peer-ca.crt"]);
 }
 
@@ -161,14 +145,14 @@ fn without_a_ca_existing_certificates_are_kept_and_none_is_issued() {
     let known = add_ca(&mut stored, now());
     let member = member(&ids(&known));
     let mut data = SecretData::new();
-    let missing = entries(&member, &data, Authorities::default(), now()).unwrap_err();
+    let missing = entries(&member, &data, CaSet::default(), now()).unwrap_err();
     assert!(missing.contains("restore the Secret"), "{missing}");
     apply(entries(&member, &data, known, now()).unwrap(), &mut data);
     let mut keyless = stored.clone();
     keyless.retain(|name, _| !name.ends_with(".key"));
-    assert_eq!(due(&member, &data, Authorities::from_entries(&keyless), now()).unwrap(), [""; 0]);
+    assert_eq!(due(&member, &data, CaSet::from_entries(&keyless), now()).unwrap(), [""; 0]);
     data.remove("peer.key");
-    let message = due(&member, &data, Authorities::from_entries(&keyless), now()).unwrap_err();
+    let message = due(&member, &data, CaSet::from_entries(&keyless), now()).unwrap_err();
     assert!(message.contains("cannot issue peer certificates"), "{message}");
 }
 
@@ -186,9 +170,9 @@ fn the_client_secret_holds_the_ca_bundle() {
 
 #[test]
 fn an_external_certificate_is_copied_once_every_member_trusts_its_ca() {
-    let [old, new] = ["old", "new"].map(|name| pki::Authority::generate(name, now(), 10 * YEAR).unwrap());
+    let [old, new] = ["old", "new"].map(|name| pki::Ca::generate(name, now(), 10 * YEAR).unwrap());
     let ids = [old.id().clone(), new.id().clone()];
-    let external = |signs, trusted: &[&pki::Authority]| external_source(signs, &[&old, &new], trusted);
+    let external = |signs, trusted: &[&pki::Ca]| external_source(signs, &[&old, &new], trusted);
     let files = |member: &EtcdMember, data: &SecretData, peer| {
         let known = Sides { peer, client: CertificateSource::default() };
         let created = member_entries(member, data, &known, |_| Vec::new(), &[], now(), YEAR);
@@ -203,13 +187,13 @@ fn an_external_certificate_is_copied_once_every_member_trusts_its_ca() {
     assert_eq!(waiting.into_keys().collect::<Vec<_>>(), ["peer-ca.crt"], "some trust only the old CA");
     let taken = files(&member(&ids), &data, external(&new, &[&old, &new])).unwrap();
     assert_eq!(taken.into_keys().collect::<Vec<_>>(), ["peer-ca.crt", "peer.crt", "peer.key"]);
-    let lost = source(Authorities::unusable("the Secret is gone".into()));
+    let lost = source(CaSet::unusable("the Secret is gone".into()));
     assert!(files(&member(&ids[..1]), &data, lost).unwrap().is_empty(), "the copy stays in use");
 }
 
 #[test]
 fn clients_trust_the_old_ca_while_members_still_use_it() {
-    let [old, new] = ["old", "new"].map(|name| pki::Authority::generate(name, now(), 10 * YEAR).unwrap());
+    let [old, new] = ["old", "new"].map(|name| pki::Ca::generate(name, now(), 10 * YEAR).unwrap());
     let external = |signs, trusted| external_source(signs, &[signs], &[trusted]);
     let mut data = SecretData::new();
     apply(client_entries(&data, &external(&old, &old), now(), YEAR).unwrap(), &mut data);

@@ -49,7 +49,7 @@ impl Liveness {
 
     /// Returns whether to send a request now.
     pub(crate) fn is_due(&self, now: Timestamp) -> bool {
-        let is_unreachable = self.report.is_none() && self.is_silent();
+        let is_unreachable = self.report.is_none() && self.is_unresponsive();
         let is_recent = self.silence.is_some_and(|(_, last)| elapsed(last, now) < UNREACHABLE_INTERVAL);
         let (_, started_at) = &self.process;
         started_at.is_some() && !(is_unreachable && is_recent)
@@ -73,7 +73,7 @@ impl Liveness {
     /// Returns whether the recorder has to be replaced, because it or its kubelet has gone silent.
     pub(crate) fn is_lost(&self, pod: &Pod) -> bool {
         if self.report.is_some() {
-            self.is_silent()
+            self.is_unresponsive()
         } else {
             is_marked_unready(pod)
         }
@@ -102,7 +102,7 @@ impl Liveness {
 
         match &self.report {
             Some(RecorderReport { error: Some(error), .. }) => Recording::Fails(error.clone()),
-            Some(_) if self.silence.is_some() => Recording::Fails(silence_message(pod)),
+            Some(_) if self.silence.is_some() => Recording::Fails(no_response_message(pod)),
             None if is_ready(pod) => Recording::Works,
             None if self.is_overdue(now) => Recording::Fails(unready_message(pod)),
             _ => unconfirmed(pod, now),
@@ -115,13 +115,13 @@ impl Liveness {
         started_at.is_some_and(|started_at| elapsed(started_at, now) > START_TIMEOUT)
     }
 
-    fn is_silent(&self) -> bool {
+    fn is_unresponsive(&self) -> bool {
         self.silence.is_some_and(|(first, last)| elapsed(first, last) >= TOLERANCE)
     }
 }
 
 /// Describes a recorder that has gone silent.
-pub(crate) fn silence_message(pod: &Pod) -> String {
+pub(crate) fn no_response_message(pod: &Pod) -> String {
     let node = pod.spec.node_name.as_deref().unwrap_or_default();
     format!("the recorder {} on node {node} does not respond", pod.name_any())
 }

@@ -13,7 +13,7 @@ use quorate_backup::{
     recorder::state::RecorderCheck,
     schedule::{
         self,
-        due::{BackupFacts, is_downgrading},
+        due::{ScheduleInputs, is_downgrading},
     },
 };
 use quorate_plan::{
@@ -316,13 +316,13 @@ impl<'p> Policies<'p> {
         let voters = self.caches.voters(cluster);
         let versions = voters.iter().map(|member| member.object.spec.version);
         let repair = self.checks.lock().get(key).map(|checks| checks.repair).unwrap_or_default();
-        let facts = BackupFacts {
+        let facts = ScheduleInputs {
             repair,
             outdated_bytes: cluster.status.as_ref().and_then(ClusterStatus::outdated_backup_bytes),
             is_downgrading: is_downgrading(version(cluster), versions),
             extra: policy.extra_backups.settings(),
             backlog,
-            ..BackupFacts::default()
+            ..ScheduleInputs::default()
         };
         // A backup that becomes due while the cluster forms is taken afterward.
         let due = match published_id(cluster) {

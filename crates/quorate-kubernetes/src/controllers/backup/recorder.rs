@@ -24,7 +24,7 @@ use tracing::{info, warn};
 
 use super::{
     caches::{Caches, WorkerView, is_owned_by, published_id},
-    liveness::{Liveness, silence_message},
+    liveness::{Liveness, no_response_message},
     progress::{PodProgress, has_terminated},
 };
 use crate::{
@@ -280,7 +280,7 @@ pub(super) async fn reconcile(
         };
 
         let recording = recorders.observe(caches, key, &view).await;
-        return Ok(Some(recording.unwrap_or_else(|| Recording::Fails(silence_message(&view.pod)))));
+        return Ok(Some(recording.unwrap_or_else(|| Recording::Fails(no_response_message(&view.pod)))));
     }
 
     if let Some(reason) = policy.and_then(render::unusable_policy) {
@@ -332,7 +332,7 @@ async fn ensure_running(
             .filter(|other| other.identity.deleting && other.pod.spec.node_name == *node)
             .count();
         if terminating_on_node > 1 {
-            return Ok(Recording::Fails(silence_message(&view.pod)));
+            return Ok(Recording::Fails(no_response_message(&view.pod)));
         }
 
         warn!(
@@ -353,5 +353,5 @@ async fn ensure_running(
     let pod = caches.create_pod(&caches.recorders, &desired, policy).await?;
     info!(cluster = key.name, namespace = key.namespace, pod, "created recorder Pod");
 
-    Ok(current.map_or(Recording::Starts, |lost| Recording::Fails(silence_message(&lost.pod))))
+    Ok(current.map_or(Recording::Starts, |lost| Recording::Fails(no_response_message(&lost.pod))))
 }

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
 use quorate_backup::schedule::{
     self, Due,
-    due::{BackupFacts, DueBackup, FailedBackup},
+    due::{DueBackup, FailedBackup, ScheduleInputs},
     is_future,
 };
 use quorate_plan::backlog::Attempts;
@@ -24,7 +24,7 @@ pub(crate) fn next(
     cluster: &EtcdCluster,
     policy: &BackupPolicy,
     backups: &[Arc<EtcdBackup>],
-    facts: BackupFacts,
+    facts: ScheduleInputs,
     now: Timestamp,
 ) -> Option<EtcdBackup> {
     if !are_over(backups) {
@@ -32,7 +32,7 @@ pub(crate) fn next(
     }
 
     let regular = Vec::from_iter(backups.iter().filter(|backup| !is_extra(backup)).cloned());
-    let facts = BackupFacts {
+    let facts = ScheduleInputs {
         scheduled: open_scheduled_time(cluster, policy, &regular, now),
         failed: last_failed(policy, &regular),
         attempts: attempts(backups),
@@ -212,7 +212,7 @@ mod tests {
     fn next_at(policy: &BackupPolicy, backups: &[Arc<EtcdBackup>], now: Timestamp) -> Option<EtcdBackup> {
         let metadata = json!({ "name": "demo", "creationTimestamp": "2026-12-20T01:00:00Z" });
         let cluster = serde_json::from_value(json!({ "metadata": metadata, "spec": { "size": 3 } })).unwrap();
-        next(&cluster, policy, backups, BackupFacts::default(), now)
+        next(&cluster, policy, backups, ScheduleInputs::default(), now)
     }
 
     /// Returns `backup` as it is after it was created at `time` and has reached `condition`.

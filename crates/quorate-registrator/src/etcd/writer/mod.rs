@@ -186,7 +186,7 @@ impl Writer {
         writer.predecessors = Some(Predecessors::new(engine, Scope::new(settings)));
 
         let address = settings.rules.forced_ip().or(host.address()).unwrap_or(NO_ADDRESS);
-        writer.set_place(format!("{} {address} {kind}", host.name));
+        writer.set_location(format!("{} {address} {kind}", host.name));
         writer.marker.identity.starts_at_address = holds_address(&host);
         writer.marker.identity.container = container;
         writer.marker.is_optional = writer.is_sidecar;
@@ -196,7 +196,7 @@ impl Writer {
     }
 
     /// Sets the host's name and address, and the kind of container engine, for the marker.
-    pub fn set_place(&mut self, place: String) {
+    pub fn set_location(&mut self, place: String) {
         self.marker.identity.location = place;
     }
 

@@ -107,7 +107,7 @@ impl Writer {
     /// else identifies the keys of an earlier registrator.
     fn trusts_form(&self) -> bool {
         // The keys of a rival, or of another sidecar on this host, have the same form.
-        if self.may_have_rival() || self.is_sidecar {
+        if self.may_have_competitor() || self.is_sidecar {
             return false;
         }
 
@@ -155,7 +155,7 @@ impl Writer {
     }
 
     pub(super) async fn read_ledger(&mut self) -> Result<(), CallError> {
-        if self.is_ledger_read || self.marker.is_denied || self.may_have_rival() {
+        if self.is_ledger_read || self.marker.is_denied || self.may_have_competitor() {
             return Ok(());
         }
 
@@ -278,9 +278,9 @@ impl Writer {
     }
 
     /// Returns whether a registrator of another engine may be using this host's lease and ledger.
-    fn may_have_rival(&self) -> bool {
+    fn may_have_competitor(&self) -> bool {
         let failure = self.failures.get(Work::Task(Task::CheckMarker));
-        self.marker.has_rival() || failure.is_some_and(|error| error.kind.needs_connection())
+        self.marker.has_competitor() || failure.is_some_and(|error| error.kind.needs_connection())
     }
 
     /// Updates the mirror from keys that were read, and determines the owner of each.
@@ -325,7 +325,7 @@ impl Writer {
             Owner::Foreign
         };
 
-        let may_be_foreign = owner == Owner::Foreign || (!is_written && self.may_have_rival());
+        let may_be_foreign = owner == Owner::Foreign || (!is_written && self.may_have_competitor());
         if target.is_none() && may_be_foreign {
             self.mirror.remove(&key);
         } else {

@@ -84,7 +84,7 @@ fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
 
 /// Returns the DNS names and IP addresses in the certificate that a member presents to clients.
 pub(super) async fn server_names(host: &HostSpec, config: Arc<ClientConfig>) -> Result<BTreeSet<String>> {
-    let names = timeout(quorate_etcd::PATIENCE, read_server_names(host, config)).await;
+    let names = timeout(quorate_etcd::SLOW_PEER_TIMEOUT, read_server_names(host, config)).await;
     names.ok().flatten().ok_or_else(|| {
         HostsError::Failed(format!("cannot read the server certificate of etcd on {}: try again", host.name))
     })

@@ -2,7 +2,7 @@
 //! be no quorum to elect one.
 //!
 //! One host prepares the data of a seed member next to its existing data. That host then receives a cluster
-//! state with a higher [`Stamp::life`], which supersedes all other copies and lists only the seed member.
+//! state with a higher [`StateVersion::life`], which supersedes all other copies and lists only the seed member.
 //! Each host that receives this state moves its old member aside.
 
 use std::{path::Path, time::Duration};
@@ -32,7 +32,7 @@ use crate::{
     hosts::{
         observe::desired,
         protocol::{BODY_LIMIT, Request, SeedOrder},
-        stored_state::{HostEntry, MemberEntry, Replica, Stamp, StoredState, Uncommitted},
+        stored_state::{HostEntry, MemberEntry, Replica, StateVersion, StoredState, Uncommitted},
     },
     supervisor::{
         state::Restore,
@@ -202,7 +202,7 @@ impl Admin {
 
     /// Clears an earlier `quorate down` on the hosts that respond. The others do not have the new data either.
     pub(crate) async fn clear_down(&self, state: &StoredState) {
-        let hosts = state.hosts.iter().filter(|host| !self.agents.is_silent(&host.spec));
+        let hosts = state.hosts.iter().filter(|host| !self.agents.is_unresponsive(&host.spec));
         join_all(hosts.map(|host| self.agents.request::<()>(&host.spec, &Request::Down(false)))).await;
     }
 
@@ -310,7 +310,7 @@ fn record_seed(state: &mut StoredState, order: SeedOrder, restored: &Restored) -
         id: Some(restored.member_id),
     });
 
-    state.stamp = Stamp { epoch: state.stamp.epoch + 1, ..Stamp::default() };
+    state.stamp = StateVersion { epoch: state.stamp.epoch + 1, ..StateVersion::default() };
     state.cluster.record.cluster_id = Some(restored.cluster_id);
     state.cluster.restored = Some(Restore { revision: restored.revision, message: restored.message() });
 

@@ -16,7 +16,7 @@ use quorate_api::{
 use quorate_etcd::{Endpoint, MemberClient, http::Http};
 use quorate_join::{Access, Inspection, Joiner};
 use quorate_plan::{
-    Admission, EtcdVersion, Listed, MemberName, MemberTemplate, Report, Scheme, Side, Transport,
+    Admission, EtcdVersion, MemberListEntry, MemberName, MemberTemplate, Report, Scheme, Side, Transport,
     configuration::{self, ConfigurationRecord},
     hosts::{Host, choose},
     quota,
@@ -43,7 +43,7 @@ pub struct UnmanagedCluster {
     pub cluster: RecordFile,
     template: MemberTemplate,
     /// The members, each with the name of its host.
-    members: Vec<(Listed, String)>,
+    members: Vec<(MemberListEntry, String)>,
     source: Inspection,
     server_names: BTreeSet<String>,
 }
@@ -171,8 +171,8 @@ async fn find_member<'h>(host: &'h HostSpec, http: &Http) -> std::result::Result
 }
 
 /// Returns each member in etcd's member list with the name of its host.
-fn place_members(old: &Inspection, running: &[RunningMember<'_>]) -> Result<Vec<(Listed, String)>> {
-    let mut members: Vec<(Listed, String)> = Vec::new();
+fn place_members(old: &Inspection, running: &[RunningMember<'_>]) -> Result<Vec<(MemberListEntry, String)>> {
+    let mut members: Vec<(MemberListEntry, String)> = Vec::new();
     for listed in old.members.iter().map(|member| &member.listed) {
         let member = format!("member {} ({} at {})", listed.id, listed.name, listed.peer_urls.join(", "));
         let Some(RunningMember { host, .. }) =
@@ -208,7 +208,7 @@ fn place_members(old: &Inspection, running: &[RunningMember<'_>]) -> Result<Vec<
 }
 
 /// Checks that no spare is preferred to the host that a member vacates, whose clients would lose their endpoint.
-fn check_spares(hosts: &[HostSpec], members: &[(Listed, String)]) -> Result<()> {
+fn check_spares(hosts: &[HostSpec], members: &[(MemberListEntry, String)]) -> Result<()> {
     for (_, vacated) in members {
         let after_removal: Vec<_> = hosts
             .iter()

@@ -4,7 +4,7 @@ use std::{
     convert::Infallible, future::poll_fn, ops::ControlFlow, rc::Rc, sync::Arc, task::Poll, time::Duration,
 };
 
-use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, Turn};
+use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, PassPermit};
 use quorate_etcd::OperatorCredentials;
 use quorate_plan::{Policy, join::LEADER, status::ClusterStatus};
 use quorate_telemetry::metrics::Metrics;
@@ -301,10 +301,14 @@ impl<'p> Driver<&'p HostsPlatform> for LeaderDriver<'_> {
     /// Three times the deadline of the slowest order.
     const PASS_TIMEOUT: Duration = Duration::from_secs(90);
 
-    async fn begin(&mut self, engine: &Engine<&'p HostsPlatform>) -> Turn<()> {
+    async fn begin(&mut self, engine: &Engine<&'p HostsPlatform>) -> PassPermit<()> {
         let platform = engine.platform();
         let may_lead = self.agent.may_lead(&platform.replica().state, platform.elected.is_some());
-        if may_lead { Turn::Run(()) } else { Turn::Stop }
+        if may_lead {
+            PassPermit::Run(())
+        } else {
+            PassPermit::Stop
+        }
     }
 
     fn retry_after(&mut self, error: &PassError<HostsError>, _: u32) -> Option<Duration> {

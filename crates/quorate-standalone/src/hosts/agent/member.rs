@@ -22,7 +22,7 @@ use crate::{
         extras::drain_notice,
         stored_state::{MemberEntry, StoredState},
     },
-    supervisor::{InitialCheck, ProcessError, cluster_dir::MemberDir, log_tail, network::Site},
+    supervisor::{InitialCheck, SupervisorError, cluster_dir::MemberDir, log_tail, network::Site},
 };
 
 /// How often the member is checked when nothing signals a change.
@@ -137,7 +137,7 @@ impl Agent {
     /// Returns `name` if it names this host's member, and an error otherwise.
     pub(super) fn check_own_member<'n>(&self, name: &'n MemberName) -> Result<&'n MemberName> {
         if self.member().as_ref() != Some(name) {
-            return Err(ProcessError::NoSuchMember(name.clone()).into());
+            return Err(SupervisorError::NoSuchMember(name.clone()).into());
         }
         Ok(name)
     }

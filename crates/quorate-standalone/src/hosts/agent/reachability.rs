@@ -36,7 +36,7 @@ async fn is_reached(agents: &Agents, state: &StoredState, own_id: &AgentId) -> b
 
     let dial = Request::Dial(vec![socket(&own.spec)]);
     for host in &state.hosts {
-        if host.agent == *own_id || agents.is_silent(&host.spec) {
+        if host.agent == *own_id || agents.is_unresponsive(&host.spec) {
             continue;
         }
 

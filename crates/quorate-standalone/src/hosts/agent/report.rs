@@ -8,7 +8,7 @@ use super::Agent;
 use crate::{
     hosts::protocol::{DataFault, MemberReport, Report},
     supervisor::{
-        ProcessError,
+        SupervisorError,
         binaries::Binaries,
         network::{Network, Site},
         ports,
@@ -132,16 +132,16 @@ impl Agent {
 
     /// Returns why the files of a member cannot be read, and what that proves about its data. Missing data counts as
     /// lost only if the disk marker shows that the right disk is mounted.
-    fn explain(&self, name: &MemberName, error: &ProcessError) -> (String, Contents) {
+    fn explain(&self, name: &MemberName, error: &SupervisorError) -> (String, Contents) {
         let dir = self.dir.member(name);
         let reason = match (self.check_mounted(), error) {
             (Err(unmounted), _) => unmounted.to_string(),
-            (Ok(()), ProcessError::NoSuchMember(_))
+            (Ok(()), SupervisorError::NoSuchMember(_))
                 if quorate_member::data::contents(&dir.data()) == Contents::Absent =>
             {
                 return (error.to_string(), Contents::Absent);
             }
-            (Ok(()), ProcessError::NoSuchMember(_)) => {
+            (Ok(()), SupervisorError::NoSuchMember(_)) => {
                 format!("{} is missing: restore the file from a copy", dir.file().display())
             }
             (Ok(()), error) => error.to_string(),

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// How long a client has to complete the TLS handshake. A client gives up at the same time.
-const HANDSHAKE_TIMEOUT: Duration = quorate_etcd::PATIENCE;
+const HANDSHAKE_TIMEOUT: Duration = quorate_etcd::SLOW_PEER_TIMEOUT;
 /// The maximum number of open connections. Unauthenticated clients must not exhaust the file descriptors that
 /// the agent needs for the member's files.
 const CONNECTIONS: usize = 512;

@@ -33,7 +33,7 @@ impl Agent {
                 let working_dir = member_dir.as_ref().map_or(self.dir.root(), |dir| dir.root());
                 Ok(self.members.try_successor(&template, bytes, working_dir).await)
             }
-            Trial::Authority(side, id) => {
+            Trial::Ca(side, id) => {
                 Ok(self.members.try_authority(side, &id, self.other_member().as_ref()).await?)
             }
         }

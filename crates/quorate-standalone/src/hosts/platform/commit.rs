@@ -12,7 +12,7 @@ use crate::{
         client::ReportResult,
         gate,
         protocol::{AgentView, Order, Request},
-        stored_state::{Replica, Stamp, StoredState, Uncommitted},
+        stored_state::{Replica, StateVersion, StoredState, Uncommitted},
     },
 };
 
@@ -39,16 +39,16 @@ impl HostsPlatform {
             return Err(HostsError::Failed("no reachable agent has the current admin password".into()));
         }
 
-        replica.state.stamp = self.takeover_stamp(epoch, replica.state.stamp).await?;
+        replica.state.stamp = self.takeover_version(epoch, replica.state.stamp).await?;
         self.replica.replace(Rc::new(replica));
         self.change(|_| Ok(())).await
     }
 
     /// Returns the stamp under which this leader writes. Fails if the newest `known` stamp fences it.
-    async fn takeover_stamp(&self, epoch: u64, known: Stamp) -> Result<Stamp> {
+    async fn takeover_version(&self, epoch: u64, known: StateVersion) -> Result<StateVersion> {
         let mut stamp = match &self.elected {
-            Some((_, lease)) => Stamp { epoch, term: lease.term, raft_term: lease.raft_term, ..known },
-            None => Stamp { epoch, term: 0, raft_term: 0, ..known },
+            Some((_, lease)) => StateVersion { epoch, term: lease.term, raft_term: lease.raft_term, ..known },
+            None => StateVersion { epoch, term: 0, raft_term: 0, ..known },
         };
 
         if let Some((election, lease)) = &self.elected

@@ -8,7 +8,7 @@ use quorate_backup::timeline::Provenance;
 use quorate_plan::{Sides, configuration::ConfigurationRecord, join::JoinRequest};
 use serde::{Deserialize, Serialize};
 
-use super::{Extras, HostEntry, MemberEntry, Stamp, StoredState};
+use super::{Extras, HostEntry, MemberEntry, StateVersion, StoredState};
 use crate::supervisor::{
     added_format::Added, backups::BackupsFile, is_default, state::RecordFile, tls::UserFiles,
 };
@@ -17,7 +17,7 @@ use crate::supervisor::{
 #[serde(rename_all = "camelCase")]
 pub(super) struct StateJson {
     format: u32,
-    stamp: Stamp,
+    stamp: StateVersion,
     cluster: RecordFile,
     hosts: Vec<HostEntry>,
     members: Vec<MemberEntry>,

@@ -1,12 +1,12 @@
 //! Rotation of the admin password, with a leader that stops after each step.
 
 use quorate_pki::Password;
-use quorate_plan::transport::AuthorityId;
+use quorate_plan::transport::CaId;
 
 use super::{ChangeRequest, HostsError, Replica, Timestamp, stored_state};
 
-fn ca(name: &str) -> AuthorityId {
-    AuthorityId(name.into())
+fn ca(name: &str) -> CaId {
+    CaId(name.into())
 }
 
 fn original() -> Replica {

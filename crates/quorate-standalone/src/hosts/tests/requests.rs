@@ -19,7 +19,7 @@ fn report_result(agent: &str, versions: &[&str]) -> ReportResult {
 
 #[test]
 fn a_new_leader_supersedes_a_term_that_is_ahead_of_the_revision() {
-    let stamp = |epoch, term, raft_term| Stamp { epoch, term, raft_term, number: 0 };
+    let stamp = |epoch, term, raft_term| StateVersion { epoch, term, raft_term, number: 0 };
     for (known, own, takes_over) in [
         (stamp(0, 409, 0), stamp(0, 29, 0), true),
         (stamp(0, 29, 0), stamp(0, 29, 0), true),

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::{Replica, Stamp, StoredState, stored_state};
+use super::{Replica, StateVersion, StoredState, stored_state};
 
 fn edited(mut state: StoredState, size: i64) -> StoredState {
     state.extras.uncommitted.edited_from.get_or_insert(state.cluster.generation);
@@ -26,7 +26,7 @@ fn an_edit_survives_until_a_leader_accepts_another_request_or_the_data_is_replac
     assert_eq!(merged(&base, &first), first);
     assert_eq!(merged(&first, &second), second);
 
-    for stamp in [Stamp { number: 1, ..base.stamp }, Stamp { term: 9, ..base.stamp }] {
+    for stamp in [StateVersion { number: 1, ..base.stamp }, StateVersion { term: 9, ..base.stamp }] {
         let mut committed = StoredState { stamp, ..base.clone() };
         committed.members.pop();
         assert_eq!(merged(&committed, &first), edited(committed.clone(), 5));
@@ -35,7 +35,7 @@ fn an_edit_survives_until_a_leader_accepts_another_request_or_the_data_is_replac
         assert_eq!(merged(&committed, &second), committed);
     }
 
-    let restored = StoredState { stamp: Stamp { epoch: 1, ..base.stamp }, ..base };
+    let restored = StoredState { stamp: StateVersion { epoch: 1, ..base.stamp }, ..base };
     assert_eq!(merged(&restored, &second), restored);
 }
 
@@ -47,6 +47,6 @@ fn a_repair_supersedes_neither_an_edit_nor_a_commit() {
     repaired.extras.uncommitted.repairs = 9;
     assert_eq!(merged(&repaired, &edited(base.clone(), 5)), edited(repaired.clone(), 5));
 
-    let committed = StoredState { stamp: Stamp { number: 1, ..base.stamp }, ..base };
+    let committed = StoredState { stamp: StateVersion { number: 1, ..base.stamp }, ..base };
     assert_eq!(merged(&repaired, &committed), committed);
 }

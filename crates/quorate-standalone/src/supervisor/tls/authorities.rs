@@ -1,9 +1,9 @@
-//! Stores the peer or client CAs on disk, with one file for each entry of [`Authorities`].
+//! Stores the peer or client CAs on disk, with one file for each entry of [`CaSet`].
 
 use std::collections::BTreeMap;
 
-use quorate_pki::{Authorities, Authority, Entries, SecretKey};
-use quorate_plan::{Side, transport::AuthorityId};
+use quorate_pki::{Ca, CaSet, Entries, SecretKey};
+use quorate_plan::{Side, transport::CaId};
 use quorate_util::files::{self, FileError};
 
 use super::{TlsError, set};
@@ -14,10 +14,10 @@ const CERTIFICATE: &str = ".crt";
 
 /// Reads the peer or client CAs. Unusable entries are reported as a problem in the result rather than as an
 /// error, because running members do not need them.
-pub fn read_authorities(dir: &ClusterDir, side: Side) -> Result<Authorities, FileError> {
+pub fn read_authorities(dir: &ClusterDir, side: Side) -> Result<CaSet, FileError> {
     let path = dir.authorities(side);
     let mut stored = BTreeMap::new();
-    for name in files::names(&path)?.into_iter().filter(|name| Authorities::keeps(name)) {
+    for name in files::names(&path)?.into_iter().filter(|name| CaSet::keeps(name)) {
         if let Some(text) = files::read(&path.join(&name))? {
             stored.insert(name, text);
         }
@@ -27,23 +27,19 @@ pub fn read_authorities(dir: &ClusterDir, side: Side) -> Result<Authorities, Fil
     // from the CAs that members trust.
     let has_certificate = stored.keys().any(|name| name.ends_with(CERTIFICATE));
     if !has_certificate {
-        return Ok(Authorities::default());
+        return Ok(CaSet::default());
     }
 
-    Ok(Authorities::from_entries(&stored).kept_in(&path.display().to_string()))
+    Ok(CaSet::from_entries(&stored).kept_in(&path.display().to_string()))
 }
 
 /// Reads one CA with its key, whether or not it issues certificates yet.
-pub(in crate::supervisor) fn read_authority(
-    dir: &ClusterDir,
-    side: Side,
-    id: &AuthorityId,
-) -> Result<Authority, TlsError> {
+pub(in crate::supervisor) fn read_authority(dir: &ClusterDir, side: Side, id: &CaId) -> Result<Ca, TlsError> {
     let read = |suffix| {
         let path = dir.authorities(side).join(format!("{id}{suffix}"));
-        files::read(&path)?.ok_or_else(|| TlsError::Authority(format!("{} is missing", path.display())))
+        files::read(&path)?.ok_or_else(|| TlsError::Ca(format!("{} is missing", path.display())))
     };
-    Ok(Authority::load(&read(CERTIFICATE)?, SecretKey::new(read(".key")?))?)
+    Ok(Ca::load(&read(CERTIFICATE)?, SecretKey::new(read(".key")?))?)
 }
 
 /// Makes the CA files match `desired`, the entries from the cluster state.
@@ -106,15 +102,15 @@ mod tests {
                 .map(|(name, text)| (name.clone(), text.clone()))
                 .collect(),
         );
-        assert_eq!(read().observed(), Authorities::default().observed(), "a crash in between leaves nothing");
+        assert_eq!(read().observed(), CaSet::default().observed(), "a crash in between leaves nothing");
         change(&first);
         let old = read().issuer().unwrap().id().clone();
         change(&another());
         assert_eq!((read().certificates().len(), read().issuer().unwrap().id()), (2, &old));
         let next = read().observed().authorities.last().unwrap().id.clone();
-        change(&Authorities::appointing(&next));
+        change(&CaSet::appointing(&next));
         for _ in 0..2 {
-            change(&Authorities::without(&old));
+            change(&CaSet::without(&old));
         }
         let known = read();
         assert_eq!((known.certificates().len(), known.issuer().unwrap().id()), (1, &next));

@@ -6,12 +6,12 @@ use jiff::Timestamp;
 use quorate_api::{EtcdClusterSpec, Tls};
 use quorate_etcd::{Identity, OperatorIdentity};
 use quorate_member::CertificateFiles;
-use quorate_pki::{self as pki, Authorities, Authority, Issued, Request, SecretKey, Usage};
+use quorate_pki::{self as pki, Ca, CaSet, Issued, Request, SecretKey, Usage};
 use quorate_plan::{
     MemberName, Side, Sides,
     auth::CLIENT,
     certificates::{Leaf, StoredCertificate},
-    transport::AuthorityId,
+    transport::CaId,
 };
 use quorate_util::files::{self, FileError};
 use rustix::{
@@ -58,7 +58,7 @@ pub(in crate::supervisor) fn leaf(
     member: &MemberDir,
     name: &MemberName,
     side: Side,
-    authorities: &Authorities,
+    authorities: &CaSet,
 ) -> Result<Option<Leaf>, FileError> {
     Ok(pki::in_use(&read(&member.certificate(side), ["tls.crt", "tls.key"], authorities)?, &name.0))
 }
@@ -68,7 +68,7 @@ pub(in crate::supervisor) fn leaf(
 pub(in crate::supervisor) fn leaf_request(
     file: &MemberFile,
     side: Side,
-    issuer: &Authority,
+    issuer: &Ca,
     names: &Names,
 ) -> Request {
     let mut alt_names = BTreeSet::from(LOOPBACK_NAMES.map(str::to_owned));
@@ -96,7 +96,7 @@ pub(in crate::supervisor) fn next_leaf(
     member: &MemberDir,
     file: &MemberFile,
     side: Side,
-    authorities: &Authorities,
+    authorities: &CaSet,
     names: &Names,
     lifetime: Duration,
 ) -> Result<Option<Issued>, TlsError> {
@@ -141,12 +141,12 @@ pub(in crate::supervisor) fn write_leaf(
 /// Returns an error if the certificate or its key is missing or unusable.
 pub(in crate::supervisor) fn stored_leaf(member: &MemberDir, side: Side) -> Result<String, TlsError> {
     let dir = member.certificate(side);
-    let stored = read(&dir, ["tls.crt", "tls.key"], &Authorities::default())?;
+    let stored = read(&dir, ["tls.crt", "tls.key"], &CaSet::default())?;
     let pem = files::read(&dir.join("tls.crt"))?;
 
     match (stored, pem) {
         (StoredCertificate::Leaf(_), Some(certificate)) => Ok(certificate),
-        _ => Err(TlsError::Authority(format!(
+        _ => Err(TlsError::Ca(format!(
             "the member's {side} certificate in {} is missing or unusable, and no CA is available to \
              issue a new one",
             dir.display()
@@ -161,15 +161,14 @@ pub(in crate::supervisor) fn verify_leaf(
     trusted: &str,
     usages: &[Usage],
 ) -> Result<(), TlsError> {
-    pki::verify_strictly(certificate, trusted, usages, Timestamp::now()).map_err(|rejection| {
-        TlsError::Authority(format!("the {side} certificate would be rejected: {rejection}"))
-    })
+    pki::verify_strictly(certificate, trusted, usages, Timestamp::now())
+        .map_err(|rejection| TlsError::Ca(format!("the {side} certificate would be rejected: {rejection}")))
 }
 
 /// Returns the cluster's client certificate for the planner, or `None` if it is missing or unusable.
 pub(in crate::supervisor) fn client_leaf(
     dir: &ClusterDir,
-    authorities: &Authorities,
+    authorities: &CaSet,
 ) -> Result<Option<Leaf>, FileError> {
     Ok(pki::in_use(&read(&dir.tls(), ["client.crt", "client.key"], authorities)?, CLIENT))
 }
@@ -177,7 +176,7 @@ pub(in crate::supervisor) fn client_leaf(
 /// Issues the cluster's client certificate if it is due or the CA bundle next to it has changed.
 pub(crate) fn renew_client_leaf(
     dir: &ClusterDir,
-    authorities: &Authorities,
+    authorities: &CaSet,
     common_name: &str,
     lifetime: Duration,
 ) -> Result<(), TlsError> {
@@ -206,7 +205,7 @@ pub(crate) fn renew_client_leaf(
 /// while no client CA can sign.
 pub(in crate::supervisor) fn identities(
     dir: &ClusterDir,
-    authorities: Sides<Authorities>,
+    authorities: Sides<CaSet>,
 ) -> Result<Sides<OperatorIdentity>, FileError> {
     let stored = stored_client_identity(dir, &authorities.client)?;
     Ok(Sides {
@@ -215,7 +214,7 @@ pub(in crate::supervisor) fn identities(
     })
 }
 
-fn operator_identity(authorities: Authorities, stored: Option<Identity>) -> OperatorIdentity {
+fn operator_identity(authorities: CaSet, stored: Option<Identity>) -> OperatorIdentity {
     if authorities.issuer().is_some() {
         return OperatorIdentity::Signed(Box::new(authorities));
     }
@@ -223,10 +222,7 @@ fn operator_identity(authorities: Authorities, stored: Option<Identity>) -> Oper
 }
 
 /// Returns the stored client certificate and key, if they are usable.
-fn stored_client_identity(
-    dir: &ClusterDir,
-    authorities: &Authorities,
-) -> Result<Option<Identity>, FileError> {
+fn stored_client_identity(dir: &ClusterDir, authorities: &CaSet) -> Result<Option<Identity>, FileError> {
     let path = dir.tls();
     if !matches!(read(&path, ["client.crt", "client.key"], authorities)?, StoredCertificate::Leaf(_)) {
         return Ok(None);
@@ -243,7 +239,7 @@ fn stored_client_identity(
 fn read(
     dir: &Path,
     [certificate, key]: [&str; 2],
-    authorities: &Authorities,
+    authorities: &CaSet,
 ) -> Result<StoredCertificate, FileError> {
     let certificate = files::read(&dir.join(certificate))?;
     let key = files::read(&dir.join(key))?.map(SecretKey::new);
@@ -254,7 +250,7 @@ fn read(
 fn issue_if_due(
     stored: &StoredCertificate,
     request: &Request,
-    authorities: &Authorities,
+    authorities: &CaSet,
     lifetime: Duration,
 ) -> Result<Option<Issued>, TlsError> {
     let now = Timestamp::now();
@@ -275,8 +271,8 @@ fn issue_if_due(
 /// Returns an error if the certificate of a trusted CA is missing.
 pub(in crate::supervisor) fn trust_bundle(
     side: Side,
-    trust: &BTreeSet<AuthorityId>,
-    authorities: &Authorities,
+    trust: &BTreeSet<CaId>,
+    authorities: &CaSet,
 ) -> Result<String, TlsError> {
     let bundle = trust.iter().map(|id| authorities.certificate(id)).collect::<Option<String>>();
     if let Some(bundle) = bundle
@@ -286,7 +282,7 @@ pub(in crate::supervisor) fn trust_bundle(
     }
 
     let ids: Vec<_> = trust.iter().map(|id| id.0.as_str()).collect();
-    Err(TlsError::Authority(format!(
+    Err(TlsError::Ca(format!(
         "the certificate of a trusted {side} CA is missing (trusted CAs: {}); restore it from a copy",
         ids.join(", ")
     )))

@@ -33,7 +33,7 @@ pub(crate) use users::{UserFiles, has_user_files, read_user_files, remove_users,
 use std::path::PathBuf;
 
 use quorate_etcd::IdentityError;
-use quorate_pki::{Authorities, PkiError};
+use quorate_pki::{CaSet, PkiError};
 use quorate_plan::Side;
 use quorate_util::files::{self, FileError, remove_entries};
 
@@ -61,7 +61,7 @@ pub(crate) fn remove_certificates(dir: &ClusterDir) -> Result<(), FileError> {
     }
 
     for side in Side::ALL {
-        remove_entries(&dir.authorities(side), Authorities::keeps)?;
+        remove_entries(&dir.authorities(side), CaSet::keeps)?;
     }
     remove_entries(&tls.join("authorities"), |_| false)?;
     set::remove(&tls)
@@ -81,5 +81,5 @@ pub enum TlsError {
     Identity(#[from] IdentityError),
     /// A CA is missing or unusable.
     #[error("{0}")]
-    Authority(String),
+    Ca(String),
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_pki::{Authorities, Password, UserCredentials};
+use quorate_pki::{CaSet, Password, UserCredentials};
 use quorate_plan::{
     World,
     auth::{AuthStore, Permission, UserState},
@@ -81,7 +81,7 @@ impl UserFiles {
     pub(crate) fn sync(
         &self,
         dir: &ClusterDir,
-        authorities: &Authorities,
+        authorities: &CaSet,
         lifetime: Duration,
     ) -> Result<(), TlsError> {
         let admin = read_password(dir)?;
@@ -101,7 +101,7 @@ impl UserFiles {
         dir: &ClusterDir,
         user: &str,
         admin: Option<&Password>,
-        authorities: &Authorities,
+        authorities: &CaSet,
         lifetime: Duration,
     ) -> Result<(), TlsError> {
         let path = dir.users().join(user);

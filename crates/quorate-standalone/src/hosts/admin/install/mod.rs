@@ -24,7 +24,7 @@ use super::{Admin, collect_results, ssh};
 use crate::{
     error::{HostsError, Result},
     hosts::{
-        authority::AgentAuthority,
+        authority::AgentCa,
         host_dir::{AGENT, HostDir},
         stored_state::StoredState,
     },
@@ -83,7 +83,7 @@ impl Installation {
             .or_else(|| hosts.iter().find_map(|(_, inspection)| inspection.as_ref().ok()?.pem.clone()));
         let pem = match existing_pem {
             Some(pem) => pem,
-            None => AgentAuthority::generate()?,
+            None => AgentCa::generate()?,
         };
 
         Ok(Self { admin: Admin::new(dir, pem, named)?, hosts })
@@ -316,7 +316,7 @@ impl Admin {
         let hosts = self.hosts().await;
         collect_results(join_all(hosts.iter().map(inspect)).await)?;
 
-        let pem = AgentAuthority::generate()?;
+        let pem = AgentCa::generate()?;
         if !self.dir.is_of_agent() {
             files::write_private(&self.dir.authority(), pem.reveal())?;
         }

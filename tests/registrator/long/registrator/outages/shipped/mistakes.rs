@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use jiff::Timestamp;
-use quorate_pki::{Authority, Request};
+use quorate_pki::{Ca, Request};
 use quorate_test::SECONDS;
 
 use super::{
@@ -93,7 +93,7 @@ const SUSPICIOUS_SETTINGS: &[Mistake] = &[
 
 /// Writes a new CA, and a certificate for both etcd and its client.
 fn write_certificates(dir: &Path) {
-    let authority = Authority::generate("ca", Timestamp::now(), SECONDS(86_400)).unwrap();
+    let authority = Ca::generate("ca", Timestamp::now(), SECONDS(86_400)).unwrap();
     let request = Request { common_name: "test".into(), names: vec![ADDRESS.into()] };
     let issued = authority.issue(&request, Timestamp::now(), SECONDS(3600)).unwrap();
 
