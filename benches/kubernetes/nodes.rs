@@ -82,7 +82,8 @@ fn named(report: &mut Report, namespace: &TestNamespace) {
             .map(|condition| condition.message.clone())
             .unwrap_or_default()
     };
-    let elapsed = namespace.wait("demo", "the node is named", |status| message(status).contains("silent"));
+    let elapsed =
+        namespace.wait("demo", "the node is named", |status| message(status).contains("unreachable"));
     let message = message(&namespace.status("demo"));
     report.paragraph(&format!(
         "A dead node is named {} after it is NotReady (target: 15 s): {message}",

@@ -205,13 +205,13 @@ fn loss_without_crash(world: &World, member: &Member) -> Option<String> {
     None
 }
 
-/// Returns the problem with a member's host if that host is silent. No rule treats this as data loss, but by
+/// Returns the problem with a member's host if that host is unreachable. No rule treats this as data loss, but by
 /// requesting a recovery an administrator declares such hosts lost. A Kubernetes node is declared lost by deleting
 /// it, because its volumes may be usable elsewhere. A host whose etcd responds is not lost.
 fn unreachable_host(world: &World, member: &Member) -> Option<String> {
     let is_unresponsive =
         world.assigns_hosts() && world.unreachable_reason(member).is_some() && member.report.is_none();
-    is_unresponsive.then(|| format!("its host {} is silent", member.node))
+    is_unresponsive.then(|| format!("its host {} is unreachable", member.node))
 }
 
 /// Returns a sentence that tells how to return to the data that a restore has moved aside. It is empty if there

@@ -48,7 +48,7 @@ fn a_report_has_no_secrets_and_survives_failures() {
     report.assert_has("hosts/host3/etcd.log", r#""level":"debug""#);
     report.assert_lacks("hosts/host3/agent.log", "cannot connect over SSH");
 
-    // Without a quorum: one host is silent, another has lost power.
+    // Without a quorum: one host is unreachable, another has lost power.
     hosts.switch("cut", &[2]);
     hosts.switch("off", &[3]);
     let report = take();

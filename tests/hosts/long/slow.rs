@@ -21,7 +21,7 @@ fn every_operation_with_distant_hosts_and_lost_packets() {
     // etcd's tuning guide asks for about one round trip, and at least ten.
     run_strictly(&mut hosts, &["etcd: {heartbeatInterval: 120, electionTimeout: 1200}"]);
     let list = hosts.succeed(&["host", "list"]);
-    assert!(!list.contains("silent"), "{list}");
+    assert!(!list.contains("unreachable"), "{list}");
 }
 
 /// Returns the milliseconds that a shell needs to connect to the SSH port of a host.

@@ -269,7 +269,7 @@ fn problem(node: &Node) -> Option<String> {
         .map(|time| format!(" since {time:.0}"))
         .unwrap_or_default();
     let state = match ready.status.as_str() {
-        "Unknown" => format!("silent{since}"),
+        "Unknown" => format!("unreachable{since}"),
         _ => format!("not ready{since} ({})", ready.message),
     };
 
@@ -316,7 +316,7 @@ mod tests {
         let problem = |ready| host(&node(ready, &[])).problem.unwrap();
         assert_eq!(
             problem("Unknown"),
-            format!("node node2 has been silent since 2026-01-01T00:00:00Z; {advice}")
+            format!("node node2 has been unreachable since 2026-01-01T00:00:00Z; {advice}")
         );
         assert!(problem("False").contains("not ready since 2026-01-01T00:00:00Z (no runtime)"));
     }

@@ -239,7 +239,7 @@ fn unreachable_machines(world: &World, voters: &Voters<'_>) -> String {
     }
 
     let kind = if world.assigns_hosts() { "hosts" } else { "nodes" };
-    let list = format!("; silent {kind}: {}", machines.join(", "));
+    let list = format!("; unreachable {kind}: {}", machines.join(", "));
     let has_quorum_without_them = voters.intact.len() - silent.len() >= quorum(voters.count);
     if has_quorum_without_them {
         return list;

@@ -19,7 +19,7 @@ fn on_nodes(world: World, zones: &str) -> World {
 /// Makes the platform report the machine of a member as silent. The member itself still responds.
 fn silent(world: World, serial: u64) -> World {
     world.with(|world| {
-        world.hosts[serial as usize - 1].problem = Some(format!("host{serial} is silent; run `x`"));
+        world.hosts[serial as usize - 1].problem = Some(format!("host{serial} is unreachable; run `x`"));
     })
 }
 
@@ -43,7 +43,7 @@ fn the_last_report_from_a_silent_machine_proves_nothing() {
         ("healthy", nodes(), Presence::Running),
         ("exited", nodes().dead(2), Presence::Down),
         ("only the guard responds", nodes().change(2, |member| member.report = None), Presence::Running),
-        ("only the kubelet is silent", silent(nodes(), 2), Presence::Running),
+        ("only the kubelet is unreachable", silent(nodes(), 2), Presence::Running),
         ("not noticed yet", unresponsive(nodes(), 2), Presence::Unobserved),
         ("last seen running", off(nodes(), 2), Presence::Unobserved),
         ("last seen stopped", off(nodes().dead(2), 2), Presence::Unobserved),
@@ -51,8 +51,8 @@ fn the_last_report_from_a_silent_machine_proves_nothing() {
         assert_eq!(world.presence(&world.members[1]), expected, "{case}");
     }
     let world = off(nodes(), 2);
-    world.waits_for("to become healthy: host2 is silent; run `x`");
-    assert_eq!(world.condition("Degraded").message, format!("{}: host2 is silent; run `x`", name(2)));
+    world.waits_for("to become healthy: host2 is unreachable; run `x`");
+    assert_eq!(world.condition("Degraded").message, format!("{}: host2 is unreachable; run `x`", name(2)));
 }
 
 #[test]
@@ -77,7 +77,10 @@ fn a_silent_majority_is_a_lost_quorum_on_every_platform() {
             lose(on_nodes(cluster(3, 3), "abc")),
             "run `kubectl taint node host2 host3 node.kubernetes.io/out-of-service",
         ),
-        (lose(supervised(cluster(3, 3), "abc")), "silent hosts: host2, host3. The cluster needs them back"),
+        (
+            lose(supervised(cluster(3, 3), "abc")),
+            "unreachable hosts: host2, host3. The cluster needs them back",
+        ),
     ] {
         assert_eq!(verdict(&world, "QuorumLost"), "True MajorityDown");
         let message = world.condition("QuorumLost").message;
@@ -149,10 +152,10 @@ fn a_new_member_is_not_waited_for_if_it_cannot_start() {
     let is_requested = |world: World| world.change(4, |member| member.replace_requested = true);
     check([
         ("ordinary provisioning", reserved(), "wait"),
-        ("its node is silent", off(reserved(), 4), "Discard 4"),
+        ("its node is unreachable", off(reserved(), 4), "Discard 4"),
         ("its volume is gone", volume_gone(reserved()), "Discard 4"),
         ("on request", is_requested(reserved()), "Discard 4"),
-        ("a learner's node is silent", off(learner(), 4), "Remove 4"),
+        ("a learner's node is unreachable", off(learner(), 4), "Remove 4"),
         ("a learner's volume is gone", volume_gone(learner()), "Remove 4"),
         ("a learner, on request", is_requested(learner()), "Remove 4"),
         ("an agent missed one response", off(supervised(cluster(3, 5).learner(4, true), "abca"), 4), "wait"),
@@ -167,7 +170,7 @@ fn nothing_is_restarted_while_a_node_is_silent() {
     let restart = |serial| {
         on_nodes(cluster(3, 3), "abc").change(serial, |member| member.restart_requested = Some(ago(1)))
     };
-    silent(restart(2), 2).waits_for("host2 is silent");
+    silent(restart(2), 2).waits_for("host2 is unreachable");
     silent(restart(3), 2).waits_for("only 1 of 3 voters would remain healthy");
     let replaced = off(on_nodes(cluster(3, 3), "abc"), 2)
         .change(2, |member| member.replace_requested = true)

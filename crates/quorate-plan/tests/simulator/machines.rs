@@ -68,13 +68,13 @@ impl Machines {
             .is_some_and(|silence| silence.off)
     }
 
-    /// Returns whether a member's machine is silent, and its last report says that the member is down.
+    /// Returns whether a member's machine is unreachable, and its last report says that the member is down.
     pub fn hides_start(&self, member: &SimMember) -> bool {
         let is_unresponsive = self.for_member(member).is_some_and(|machine| machine.silence.is_some());
         is_unresponsive && matches!(self.stale.get(&member.uid), Some((Process::Exited { .. }, _)))
     }
 
-    /// Returns whether the platform has noticed that a machine is silent.
+    /// Returns whether the platform has noticed that a machine is unreachable.
     pub fn noticed(&self, machine: &Machine, now: i64) -> bool {
         machine
             .silence
@@ -99,7 +99,7 @@ impl Model {
             let problem = self
                 .machines
                 .noticed(machine, self.now)
-                .then(|| format!("{name} is silent; run `{}`", command(name)));
+                .then(|| format!("{name} is unreachable; run `{}`", command(name)));
             let host = Host {
                 name: name.clone(),
                 zone: (*zone).into(),

@@ -213,7 +213,7 @@ impl Cell {
         let messages: Vec<_> = status.conditions.iter().map(|condition| condition.message.as_str()).collect();
         let messages = messages.join("\n");
         let names: &[&str] = match self.fault {
-            Fault::MachineDown => &["silent"],
+            Fault::MachineDown => &["unreachable"],
             Fault::TerminatingPvc => &["PVC is being deleted"],
             Fault::BadNewDisks => &["crc mismatch"],
             Fault::BlockedPeers => &["peer URLs", "validating peerURLs"],

@@ -109,7 +109,7 @@ impl Agents {
         Ok(result?)
     }
 
-    /// Sends a broadcast in the background. Waits only briefly for the response if the host is silent.
+    /// Sends a broadcast in the background. Waits only briefly for the response if the host is unreachable.
     async fn broadcast(
         &self,
         host: &HostSpec,
@@ -207,7 +207,7 @@ impl Agents {
         Ok((report, ahead))
     }
 
-    /// Returns a request that does not borrow the client, and that records whether the host is silent.
+    /// Returns a request that does not borrow the client, and that records whether the host is unreachable.
     fn post(
         &self,
         host: &HostSpec,

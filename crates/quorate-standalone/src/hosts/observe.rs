@@ -283,7 +283,7 @@ fn problem(
         Ok((report, _)) => report,
         Err(error @ CallError::Unreachable { .. }) => {
             let mut message = format!(
-                "host {name} is silent ({error}); check that it is switched on; if its address has changed, run \
+                "host {name} is unreachable ({error}); check that it is switched on; if its address has changed, run \
                  `quorate host add {name}=ADDRESS`; if it is permanently lost, run `quorate host forget {name}`"
             );
             if state.is_drained(name) {

@@ -44,7 +44,7 @@ const OVERLOAD: [&str; 20] = [
     "NotObserved",
     "MembersUnhealthy",
     "HostsUnhealthy",
-    "silent hosts",
+    "unreachable hosts",
     "TooFewVoters",
     "RolloutStopped",
     "CPUStarved",

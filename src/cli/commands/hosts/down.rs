@@ -45,14 +45,14 @@ pub(crate) async fn down(admin: &Admin, wipe: bool, yes: bool) -> Result<(), Com
 /// be forgotten, so it is skipped.
 async fn skip_unreachable_hosts(admin: &Admin, state: &mut StoredState) -> Result<(), CommandError> {
     let responses = join_all(state.hosts.iter().map(|host| admin.responds(host))).await;
-    let mut silent = Vec::new();
+    let mut unreachable = Vec::new();
     for (host, responds) in state.hosts.iter().zip(responses) {
         if !responds {
-            silent.push(host.spec.name.clone());
+            unreachable.push(host.spec.name.clone());
         }
     }
 
-    for name in &silent {
+    for name in &unreachable {
         if state.cluster.record.cluster_id.is_some() {
             let reason = format!(
                 "cannot wipe the cluster: host {name} is unreachable, so no member was stopped; wait for the host \
@@ -63,6 +63,6 @@ async fn skip_unreachable_hosts(admin: &Admin, state: &mut StoredState) -> Resul
         exit::note(&format!("host {name} is unreachable; delete {AGENT} on it before you reuse it"));
     }
 
-    state.hosts.retain(|host| !silent.contains(&host.spec.name));
+    state.hosts.retain(|host| !unreachable.contains(&host.spec.name));
     Ok(())
 }

@@ -15,7 +15,7 @@ fn a_clone_never_votes_and_no_command_ends_the_quorum() {
     hosts.switch("off", &[3]);
     hosts.clone_host(3, 5);
     hosts.wait_on(5, "grep -q 'so it starts no member' /var/log/quorate.log");
-    hosts.wait_for_message("host3 is silent");
+    hosts.wait_for_message("host3 is unreachable");
     assert_refused(&hosts.command(&["host", "drain", "host2"]), 3, "would lose quorum");
     assert_refused(&uninstall("host2"), 3, "would lose quorum");
     hosts.etcdctl(&["put", "key", "kept"]);
@@ -32,7 +32,7 @@ fn a_clone_never_votes_and_no_command_ends_the_quorum() {
     hosts.switch("off", &[3]);
     hosts.clone_host(3, 6);
     hosts.wait_on(6, "grep -q 'quorate host add host3=' /var/log/quorate.log");
-    hosts.wait_for_message("host3 is silent");
+    hosts.wait_for_message("host3 is unreachable");
     hosts.succeed(&["host", "add", &at("host3", 6)]);
     assert_eq!(hosts.wait_healthy(), members);
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]), "kept\n");

@@ -43,7 +43,7 @@ fn the_advice_for_a_new_machine_with_the_name_of_a_dead_host_works() {
         let new = format!("name: {name}, address: {}", hosts.address(4));
         hosts.apply(&hosts.edited_manifest("size: 3", 3, |text| text.replace(&old, &new)), &[])
     };
-    hosts.wait_for_message("host host3 is silent");
+    hosts.wait_for_message("host host3 is unreachable");
     assert_refused(&replace_host3("host3"), 1, "`quorate host forget host3`, and list the host at");
 
     hosts.succeed(&["host", "forget", "host3"]);

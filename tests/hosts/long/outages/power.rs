@@ -63,7 +63,7 @@ fn the_leading_agent_is_disconnected_and_hosts_reboot_together() {
     for expected in [
         "MajorityDown",
         "1 of 3 voters are known to be running",
-        "silent hosts: host1, host2",
+        "unreachable hosts: host1, host2",
         "`quorate recover`",
     ] {
         assert!(status.contains(expected), "{expected:?} is not in\n{status}");

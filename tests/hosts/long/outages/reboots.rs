@@ -29,7 +29,7 @@ fn a_drained_or_paused_member_stays_stopped() {
     hosts.switch("off", &[other]);
     wait_until("the status names the silent host", || {
         let status = hosts.succeed(&["status"]);
-        ["MajorityDown", &format!("silent hosts: host{other}"), &undrain]
+        ["MajorityDown", &format!("unreachable hosts: host{other}"), &undrain]
             .iter()
             .all(|text| status.contains(text))
     });

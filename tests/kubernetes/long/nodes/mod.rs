@@ -77,7 +77,7 @@ fn a_dead_node_is_named_and_its_member_is_replaced_once_the_node_is_out_of_servi
         &namespace,
         "Degraded",
         "True HostsUnhealthy",
-        &format!("node {node} has been silent since"),
+        &format!("node {node} has been unreachable since"),
     );
     assert!(message.contains(&lost) && namespace.status("demo").is("Available"), "{message}");
     follow(&namespace, &message);
@@ -189,7 +189,7 @@ fn members_that_cannot_move_outlast_the_loss_of_the_api_server() {
         nodes(&["disconnect", node, "api"]);
     }
     for node in &NODES[..2] {
-        reported(&namespace, "Degraded", "True HostsUnhealthy", &format!("node {node} has been silent"));
+        reported(&namespace, "Degraded", "True HostsUnhealthy", &format!("node {node} has been unreachable"));
         let taint =
             "--for=jsonpath={.spec.taints[?(@.effect==\"NoExecute\")].key}=node.kubernetes.io/unreachable";
         namespace.kubectl.must(&["wait", "node", node, taint, TIMEOUT_FLAG], "");
@@ -221,7 +221,7 @@ fn a_lost_majority_is_distinguished_from_a_partitioned_operator() {
     let load = namespace.load(RATE);
     load.wait_for_write();
     nodes(&["off", "node2", "node3"]);
-    let message = reported(&namespace, "QuorumLost", "True MajorityDown", "silent nodes: node2, node3");
+    let message = reported(&namespace, "QuorumLost", "True MajorityDown", "unreachable nodes: node2, node3");
     assert!(message.contains("1 of 3 voters are known to be running"), "{message}");
     // One node returns with its disk, and the other without.
     let wiped = member_on(&namespace, "node3");
@@ -248,7 +248,7 @@ fn a_zone_can_be_lost_and_scaling_in_keeps_the_spread() {
     let load = namespace.load(RATE);
     nodes(&["off", "node2", "node5"]);
     for node in ["node2", "node5"] {
-        reported(&namespace, "Degraded", "True HostsUnhealthy", &format!("node {node} has been silent"));
+        reported(&namespace, "Degraded", "True HostsUnhealthy", &format!("node {node} has been unreachable"));
     }
     load.wait_for_write();
     nodes(&["on", "node2", "node5"]);
