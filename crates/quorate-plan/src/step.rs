@@ -1,4 +1,24 @@
 //! The steps that a decision can consist of.
+//!
+//! Whatever can keep a member from serving is a step. These other effects on members and their traffic need none:
+//!
+//! * Recording the known-good configuration or a rejection: `plan::review` runs before the rules, and only
+//!   changes what their steps carry.
+//! * Creating a missing Pod or PVC, restoring their labels, restarting an exited process: The member gets its
+//!   own template, not the spec.
+//! * Copying `podTemplate` into an EtcdMember: Its Pod already runs with that template.
+//! * Expanding a PVC, extending tolerations, the PodDisruptionBudget: These add room or prevent evictions.
+//! * Raising the requests of a Pod on a local volume, in the trial of its next Pod: This only reserves room on
+//!   the node.
+//! * Renewing a certificate: It is verified first, and a change of the CA is a step.
+//! * The peer Service: It takes nothing from the spec.
+//! * The client Service: There is only one. Its selector is reserved, and its ports follow the members'
+//!   templates.
+//! * Readiness gates: They follow etcd's member list and the step `Drain`.
+//! * Marking a Pod as not ready: Its node is not ready, and neither etcd nor the guard responds. The kubelet
+//!   undoes the mark.
+//! * Restarting a learner whose client port hangs: A learner has no vote and no clients.
+//! * A trial: It has its own data, ports and cluster.
 
 use super::{
     auth::AuthChange,

@@ -88,6 +88,18 @@ impl<'a> View<'a> {
 
     /// The quorum check that guards every disruption. Succeeds if the healthy voters that stay form a quorum of
     /// both the current and the resulting membership. The error names the unhealthy voters.
+    ///
+    /// These are its callers:
+    ///
+    /// * `changes/departure.rs`: every restart, update, defragmentation and removal of a voter; `scale`,
+    ///   `restart`, `replace` and `host remove` only store a request.
+    /// * `changes/moves.rs`: the start of a planned move.
+    /// * `rules/recreate.rs`: the update of a stopped voter.
+    /// * `rules/in_place.rs`: new labels, or less CPU or memory, for a healthy voter.
+    /// * `rules/join.rs`: the removal of a source member.
+    /// * In `quorate-standalone`, `hosts/platform/commit.rs`: requests that drain or drop a host, or change its
+    ///   address.
+    /// * In `quorate-standalone`, `hosts/admin/uninstall.rs`: `quorate host uninstall --wipe`.
     pub(super) fn may_lose_all(&self, is_leaving: impl Fn(&ListedMember<'_>) -> bool) -> Result<(), String> {
         let staying = self.voters.iter().filter(|entry| !is_leaving(entry));
         let (healthy, unhealthy): (Vec<_>, Vec<_>) =
