@@ -2,14 +2,14 @@
 
 use quorate_registrator::{
     container::Container,
-    tracked_containers::{Frame, TrackedContainers},
+    tracked_containers::{KeyMapping, TrackedContainers},
 };
 
 use crate::{address::container, cases::settings};
 
 fn tracked() -> TrackedContainers {
     let outputs = settings(&["etcd://h/registrator"]).outputs_of("host1");
-    TrackedContainers::new(Frame { outputs, failed_retention: Some(30_000), ..Frame::default() })
+    TrackedContainers::new(KeyMapping { outputs, failed_retention: Some(30_000), ..KeyMapping::default() })
 }
 
 /// Returns a container with the same key as all others. A higher port means a later start.

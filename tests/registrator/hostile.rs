@@ -5,14 +5,14 @@ use quorate_registrator::{
     container::Container,
     layout::{BadKey, Format, Output, Prefix, key::digest},
     rules::{Host, Rules},
-    tracked_containers::{Frame, TrackedContainers},
+    tracked_containers::{KeyMapping, TrackedContainers},
 };
 
 use crate::address;
 
-fn frame(outputs: Vec<Output>) -> Frame {
+fn frame(outputs: Vec<Output>) -> KeyMapping {
     let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
-    Frame { rules: Rules::default(), host, outputs, failed_retention: None }
+    KeyMapping { rules: Rules::default(), host, outputs, failed_retention: None }
 }
 
 fn output(format: Format, prefix: &str) -> Output {

@@ -6,7 +6,7 @@ use std::{net::UdpSocket, os::fd::AsRawFd};
 use etcd_client::LeaseGrantOptions;
 use quorate_registrator::{
     rules::Host,
-    tracked_containers::{Frame, TrackedContainers},
+    tracked_containers::{KeyMapping, TrackedContainers},
 };
 use quorate_test::registrator::{
     engine::{Engine, InspectFailure, Run, id_of},
@@ -185,7 +185,8 @@ async fn tags_can_use_fields_that_only_older_engines_send() {
 fn keys_follow_the_address_of_the_host() {
     let at = |ip: &str| Host { name: "host1".into(), ip4: Some(ip.into()), ip6: None };
     let outputs = settings(&["etcd://h/registrator"]).outputs_of("host1");
-    let mut known = TrackedContainers::new(Frame { host: at("10.9.17.201"), outputs, ..Frame::default() });
+    let mut known =
+        TrackedContainers::new(KeyMapping { host: at("10.9.17.201"), outputs, ..KeyMapping::default() });
     known.put(container(&[("0.0.0.0", "8080")]), 0);
     let values = |known: &TrackedContainers| {
         known

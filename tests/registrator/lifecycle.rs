@@ -6,7 +6,7 @@ use quorate_plan::version::Minor;
 use quorate_registrator::{
     container::Health,
     rules::{Host, Rules},
-    tracked_containers::{Frame, TrackedContainers},
+    tracked_containers::{KeyMapping, TrackedContainers},
 };
 use quorate_test::{
     etcd::{Cluster, binary},
@@ -224,8 +224,12 @@ async fn on_success_keeps_the_key_of_a_failed_container_for_the_ttl() {
 fn the_key_of_a_failed_container_is_removed_at_its_deadline() {
     let outputs = settings(&["etcd://h/registrator"]).outputs_of("host1");
     let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
-    let mut known =
-        TrackedContainers::new(Frame { host, outputs, failed_retention: Some(5_000), ..Frame::default() });
+    let mut known = TrackedContainers::new(KeyMapping {
+        host,
+        outputs,
+        failed_retention: Some(5_000),
+        ..KeyMapping::default()
+    });
     let mut web = container(&[("0.0.0.0", "8080")]);
     known.put(web.clone(), 0);
     (web.state.running, web.state.exit_code) = (false, 1);
@@ -241,7 +245,7 @@ fn a_health_result_counts_until_the_next_result_or_the_next_run() {
     let outputs = settings(&["etcd://h/registrator"]).outputs_of("host1");
     let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
     let rules = Rules { healthy_only: true, ..Rules::default() };
-    let mut known = TrackedContainers::new(Frame { rules, host, outputs, failed_retention: None });
+    let mut known = TrackedContainers::new(KeyMapping { rules, host, outputs, failed_retention: None });
 
     let history = [
         ("first run", Health::Starting, 0),

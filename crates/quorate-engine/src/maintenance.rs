@@ -8,7 +8,7 @@ use quorate_plan::{
     ClusterId, Member, MemberName, World, comparison,
     defragmentation::is_due,
     elapsed,
-    maintenance::{Findings, Sample, Syncs},
+    maintenance::{Findings, FsyncCounters, Sample},
 };
 use tokio::{task::JoinHandle, time::Instant};
 use tracing::{debug, info, warn};
@@ -30,7 +30,7 @@ pub(super) struct Maintenance {
     scanning: Task<Vec<(String, i64)>>,
     scanned_at: Option<Instant>,
     sampled_at: Option<Instant>,
-    syncs: BTreeMap<MemberName, Syncs>,
+    syncs: BTreeMap<MemberName, FsyncCounters>,
     /// When each member that is due for a defragmentation was first seen sending a snapshot.
     sending: BTreeMap<MemberName, Timestamp>,
 }

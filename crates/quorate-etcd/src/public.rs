@@ -2,7 +2,9 @@
 //! and those to the peer and metrics URLs also work while the client URL does not respond.
 
 use etcd_client::Txn;
-use quorate_plan::{ClusterId, MemberId, MemberListEntry, Report, Side, maintenance::Syncs, version::Minor};
+use quorate_plan::{
+    ClusterId, MemberId, MemberListEntry, Report, Side, maintenance::FsyncCounters, version::Minor,
+};
 
 use super::{
     Call, Class, Endpoint, Failure, MemberClient, client::Result, http::Reply, metrics::Metrics,
@@ -101,13 +103,13 @@ impl MemberClient {
     ///
     /// # Errors
     /// Fails if the metrics are unavailable.
-    pub async fn syncs(&self) -> Result<Syncs> {
+    pub async fn syncs(&self) -> Result<FsyncCounters> {
         let names = [
             "etcd_disk_wal_fsync_duration_seconds_count",
             r#"etcd_disk_wal_fsync_duration_seconds_bucket{le="0.512"}"#,
         ];
         let [all, fast] = self.values(names).await?;
-        Ok(Syncs { all: all as u64, slow: (all - fast) as u64 })
+        Ok(FsyncCounters { all: all as u64, slow: (all - fast) as u64 })
     }
 
     /// Returns whether the member has ever reached `peer` at its peer URL. etcd probes every few seconds.

@@ -128,12 +128,12 @@ pub async fn newest_member_list(data_dirs: &[PathBuf]) -> Vec<MemberListEntry> {
 /// files (`Cleanup` in `etcdserver/server.go`, 3.5 to 3.7). It then lingers for up to a second until its
 /// peers disconnect (`Close` in `embed/etcd.go`).
 #[derive(Debug)]
-pub struct Closing<'d> {
+pub struct DatabaseCloseWatch<'d> {
     data: &'d Path,
     locked: bool,
 }
 
-impl<'d> Closing<'d> {
+impl<'d> DatabaseCloseWatch<'d> {
     /// Records whether the database in `data` is locked. Call this before signaling etcd to stop.
     pub fn new(data: &'d Path) -> Self {
         Self { data, locked: matches!(is_database_open(data), Ok(true)) }
@@ -169,10 +169,13 @@ mod tests {
         fs::create_dir_all(&snap).unwrap();
         let database = File::create(snap.join("db")).unwrap();
         assert!(!database_open(dir.path()));
-        assert!(!Closing::new(dir.path()).done(), "a database that was never locked proves nothing");
+        assert!(
+            !DatabaseCloseWatch::new(dir.path()).done(),
+            "a database that was never locked proves nothing"
+        );
         database.lock().unwrap();
         assert!(database_open(dir.path()));
-        let closing = Closing::new(dir.path());
+        let closing = DatabaseCloseWatch::new(dir.path());
         assert!(!closing.done());
         drop(database);
         assert!(closing.done());

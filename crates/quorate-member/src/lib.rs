@@ -28,7 +28,7 @@ pub mod v2;
 mod versioned_flags;
 
 pub(crate) use data::has_log;
-pub use data::{Closing, data_minor, data_present, newest_member_list};
+pub use data::{DatabaseCloseWatch, data_minor, data_present, newest_member_list};
 pub use flags::{Addresses, CertificateFiles, Launch, render};
 pub use joining::is_unresponsive;
 pub use readyz::EtcdReadiness;

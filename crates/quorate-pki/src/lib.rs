@@ -16,8 +16,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-mod authorities;
-mod authority;
+mod ca;
+mod ca_set;
 mod external;
 mod issuer;
 mod password;
@@ -29,8 +29,8 @@ mod stored_certificate;
 mod user;
 mod verify;
 
-pub use authorities::{CaSet, Entries, create_authority};
-pub use authority::{Ca, Issued, Request};
+pub use ca::{Ca, Issued, Request};
+pub use ca_set::{CaSet, Entries, create_authority};
 pub use external::ExternalCertificate;
 pub use password::Password;
 pub use read::{Certificate, blocks, bundle};

@@ -59,14 +59,14 @@ pub struct Sample {
 
 /// The fsync counters of a member's write-ahead log, since its process started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Syncs {
+pub struct FsyncCounters {
     /// The total number of syncs.
     pub all: u64,
     /// The number of syncs that took over 500 ms, which is half of etcd's default election timeout.
     pub slow: u64,
 }
 
-impl Syncs {
+impl FsyncCounters {
     /// Returns whether more than 1% of the syncs since `before` were slow. A single slow sync is ignored.
     pub fn slow_since(self, before: Self) -> bool {
         // The counters restart from zero with a new process.

@@ -24,7 +24,7 @@ use super::{
     metrics::Metrics,
     namespace,
     sync::{SyncLoop, inspect, log_problems},
-    tracked_containers::{Frame, TrackedContainers},
+    tracked_containers::{KeyMapping, TrackedContainers},
     warnings,
 };
 
@@ -196,7 +196,7 @@ async fn connect_with_retries(settings: &Settings, attempts: &mut Attempts<'_>) 
 }
 
 /// Logs the configuration, connects to Docker, and determines how containers map to keys.
-async fn begin(settings: &Settings, attempts: &mut Attempts<'_>) -> Result<(Source, Frame), RunError> {
+async fn begin(settings: &Settings, attempts: &mut Attempts<'_>) -> Result<(Source, KeyMapping), RunError> {
     if let Some(ip) = settings.rules.forced_ip() {
         tracing::info!("Forcing host IP to {ip}");
     }
@@ -218,7 +218,7 @@ async fn begin(settings: &Settings, attempts: &mut Attempts<'_>) -> Result<(Sour
         log_unstable_host_name(&name, settings);
     }
 
-    let frame = Frame {
+    let frame = KeyMapping {
         rules: settings.rules.clone(),
         host: source.host.clone(),
         outputs: settings.outputs_of(&name),

@@ -22,7 +22,7 @@ use super::{
 
 /// The configuration that determines how containers map to keys.
 #[derive(Debug, Clone, Default)]
-pub struct Frame {
+pub struct KeyMapping {
     /// The options that determine which services are registered.
     pub rules: Rules,
     /// This host's name and addresses.
@@ -36,7 +36,7 @@ pub struct Frame {
 /// The tracked containers of this host.
 #[derive(Debug, Default)]
 pub struct TrackedContainers {
-    frame: Frame,
+    frame: KeyMapping,
     /// The ID of the container that the registrator runs in.
     own_container: Option<String>,
     tracked: BTreeMap<String, Tracked>,
@@ -86,7 +86,7 @@ pub struct DesiredKeys {
 
 impl TrackedContainers {
     /// Creates an empty set of containers.
-    pub fn new(frame: Frame) -> Self {
+    pub fn new(frame: KeyMapping) -> Self {
         Self { frame, ..Self::default() }
     }
 
@@ -187,7 +187,7 @@ impl TrackedContainers {
             None => Owner::None,
             Some(owner) => self.find(owner).map_or(Owner::Missing, Owner::Known),
         };
-        let Frame { rules, host, .. } = &self.frame;
+        let KeyMapping { rules, host, .. } = &self.frame;
         service::services(container, owner, rules, host)
     }
 

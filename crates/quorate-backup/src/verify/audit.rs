@@ -187,7 +187,7 @@ impl Audit<'_> {
                 Ok((verdict, recent)) => {
                     check.objects.push((location.snapshot(), false));
 
-                    let stretch = Stretch::new(timeline, manifest.revision, next);
+                    let stretch = LogSpan::new(timeline, manifest.revision, next);
                     next = Some(NextBackup { revision: manifest.revision, logged: manifest.logged });
                     // Retention deletes the change log after a kept backup.
                     if backup.hold.is_none() {
@@ -288,7 +288,7 @@ impl Audit<'_> {
     /// Replays a stretch onto the snapshot in the scratch directory, whose digests are `recent`.
     async fn replay(
         &self,
-        stretch: &Stretch,
+        stretch: &LogSpan,
         recent: Digests,
         on_progress: OnProgress<'_>,
     ) -> Result<(), ReplayError> {
@@ -346,7 +346,7 @@ impl BackupCheck {
         self.findings.iter().any(|finding| matches!(finding.verdict, Verdict::Fails(_)))
     }
 
-    fn add_replay(&mut self, store: &Store, stretch: &Stretch, replayed: Result<(), ReplayError>) {
+    fn add_replay(&mut self, store: &Store, stretch: &LogSpan, replayed: Result<(), ReplayError>) {
         let segments = &stretch.chain.segments;
         let unusable = match &replayed {
             Err(ReplayError::Store(error)) => store.unusable_segment(error, segments),
@@ -382,7 +382,7 @@ struct NextBackup {
 }
 
 /// The change log from one backup to the next one, or to the end.
-struct Stretch {
+struct LogSpan {
     base: i64,
     /// The last revision that the segments reach.
     end: i64,
@@ -390,7 +390,7 @@ struct Stretch {
     next: Option<NextBackup>,
 }
 
-impl Stretch {
+impl LogSpan {
     fn new(timeline: &Timeline, base: i64, next: Option<NextBackup>) -> Self {
         let limit = next.map_or(i64::MAX, |next| next.revision);
         let segments = timeline

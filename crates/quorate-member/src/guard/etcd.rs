@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
 use super::{protocol::ASSIGNMENT, resources::GO_MEMORY_LIMIT};
-use crate::Closing;
+use crate::DatabaseCloseWatch;
 
 /// How long etcd has to exit before it is killed. The Pod's grace period is 30 s, of which the leadership
 /// transfer takes at most 8 s.
@@ -52,7 +52,7 @@ fn is_setting(name: &str) -> bool {
 ///
 /// Returns whether etcd closed its data before the timeout.
 pub(super) async fn stop(child: &mut Child, data: &Path) -> bool {
-    let closing = Closing::new(data);
+    let closing = DatabaseCloseWatch::new(data);
 
     // The child has not been reaped, so its PID cannot have been reused.
     if let Some(pid) = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw)

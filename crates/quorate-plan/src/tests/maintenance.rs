@@ -6,7 +6,7 @@ use super::builder::*;
 use crate::{
     ClusterState, EtcdOptions, MemberId, Process, Step, World, comparison,
     divergence::Outcome,
-    maintenance::{Maintenance, NOSPACE, Sample, Syncs, quota},
+    maintenance::{FsyncCounters, Maintenance, NOSPACE, Sample, quota},
 };
 
 const MB: i64 = 1_000_000;
@@ -233,7 +233,7 @@ fn upcoming_problems_are_reported() {
             .contains("clock")
     );
     assert!(reported(sized(1, 1).with(|world| world.findings.slow_disks = vec![name(2)])).contains("disk"));
-    let slow = |(all, slow)| Syncs { all, slow }.slow_since(Syncs { all: 1000, slow: 50 });
+    let slow = |(all, slow)| FsyncCounters { all, slow }.slow_since(FsyncCounters { all: 1000, slow: 50 });
     assert_eq!([(2000, 61), (2000, 60), (1002, 51), (100, 2)].map(slow), [true, false, false, true]);
 }
 

@@ -24,7 +24,7 @@ use super::{
     extras::drain_notice,
     host_dir::AGENT,
     protocol::{MemberReport, Report},
-    share::Share,
+    share::StoreVisibility,
     stored_state::{HostEntry, MemberEntry, Replica, StoredState},
 };
 use crate::{
@@ -33,7 +33,7 @@ use crate::{
         applied::{not_applied, unusable_schedule, unused_drain_policy},
         backups::BackupsFile,
         cluster_dir::ClusterDir,
-        network::{Network, Site},
+        network::{MemberAddresses, Network},
         spec::effective_spec,
     },
 };
@@ -114,7 +114,7 @@ fn backups(state: &StoredState, reports: &[ReportResult]) -> Backups {
     let BackupsFile { newest, failure, .. } = state.backups.clone();
     let failure = unusable_schedule(&state.cluster.spec)
         .or(failure)
-        .or_else(|| Share::from_reports(state, reports)?.problem());
+        .or_else(|| StoreVisibility::from_reports(state, reports)?.problem());
 
     Backups { access: None, newest, failure, recording: None }.checked(state.cluster.record.cluster_id, None)
 }
@@ -441,7 +441,7 @@ fn assumed_state(member: &MemberEntry, host: &str, problem: Option<String>) -> (
 }
 
 /// Returns how the reported address and network settings of a member differ from the desired `site`.
-fn drift(site: &Site, address: IpAddr, network: &Network) -> Option<Drift> {
+fn drift(site: &MemberAddresses, address: IpAddr, network: &Network) -> Option<Drift> {
     let advertised = network.dns_name.clone().unwrap_or_else(|| address.to_string());
 
     if advertised != site.host() {

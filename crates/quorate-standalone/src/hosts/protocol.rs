@@ -59,7 +59,7 @@ pub(super) enum Request {
     Change(ChangeRequest),
     /// The other form of a change request. See [`Self::for_change`].
     #[serde(rename = "Amend")]
-    ChangeSettings(Amendment),
+    ChangeSettings(SettingsChange),
     /// Returns these fields. A command of protocol 1 checks with it that the agent knows them.
     EchoFields(Box<Added>),
     /// Asks the leading agent to replace the admin password with this fingerprint. Returns the updated cluster state.
@@ -95,21 +95,21 @@ pub(super) enum Request {
 
 /// The body of [`Request::Amend`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) enum Amendment {
+pub(super) enum SettingsChange {
     /// [`ChangeRequest::Apply`] with a complete spec.
     Apply { spec: Box<EtcdClusterSpec>, hosts: Vec<HostEntry>, added: Box<Added> },
     #[serde(untagged)]
     Other(ChangeRequest),
 }
 
-impl From<Amendment> for ChangeRequest {
-    fn from(amendment: Amendment) -> Self {
+impl From<SettingsChange> for ChangeRequest {
+    fn from(amendment: SettingsChange) -> Self {
         match amendment {
-            Amendment::Apply { mut spec, hosts, added } => {
+            SettingsChange::Apply { mut spec, hosts, added } => {
                 added.merge_into(&mut spec);
                 Self::Apply(Some(spec), hosts)
             }
-            Amendment::Other(change) => change,
+            SettingsChange::Other(change) => change,
         }
     }
 }
@@ -173,12 +173,12 @@ impl Request {
         match change {
             ChangeRequest::Apply(Some(mut spec), hosts) => {
                 let added = Box::new(Added::split_off(&mut spec));
-                Self::ChangeSettings(Amendment::Apply { spec, hosts, added })
+                Self::ChangeSettings(SettingsChange::Apply { spec, hosts, added })
             }
             ChangeRequest::Drain(_)
             | ChangeRequest::Undrain(_)
             | ChangeRequest::Settings { .. }
-            | ChangeRequest::Logins(_) => Self::ChangeSettings(Amendment::Other(change)),
+            | ChangeRequest::Logins(_) => Self::ChangeSettings(SettingsChange::Other(change)),
             _ => Self::Change(change),
         }
     }

@@ -29,13 +29,13 @@ fn path_of(store: &BackupStore) -> Option<String> {
 }
 
 /// What the hosts see at the path of the store.
-pub(crate) struct Share {
+pub(crate) struct StoreVisibility {
     path: String,
     /// The names of the hosts by the ID that they read. Hosts that report none are left out.
     hosts: BTreeMap<String, Vec<String>>,
 }
 
-impl Share {
+impl StoreVisibility {
     pub(super) fn from_reports(state: &StoredState, reports: &[ReportResult]) -> Option<Self> {
         let mut share = Self { path: directory(state)?, hosts: BTreeMap::new() };
         for (host, response) in state.hosts.iter().zip(reports) {
@@ -90,7 +90,7 @@ mod tests {
     async fn only_the_id_shows_that_a_directory_is_shared() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("store").display().to_string();
-        let share = |ids: &[&str]| Share {
+        let share = |ids: &[&str]| StoreVisibility {
             path: path.clone(),
             hosts: ids.iter().map(|id| (id.to_string(), vec![format!("host-{id}")])).collect(),
         };

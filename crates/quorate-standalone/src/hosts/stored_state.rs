@@ -28,7 +28,7 @@ use crate::{
         backups::BackupsFile,
         is_default,
         logins::Logins,
-        network::{Network, Site},
+        network::{MemberAddresses, Network},
         state::{Ports, RecordFile},
         tls::UserFiles,
     },
@@ -299,9 +299,9 @@ impl StoredState {
     }
 
     /// Returns the ports and network settings of a member on this host.
-    pub(super) fn site(&self, host: &HostSpec) -> Site {
+    pub(super) fn site(&self, host: &HostSpec) -> MemberAddresses {
         let optional_client_certificates = self.extras.optional_client_certificates;
-        Site {
+        MemberAddresses {
             ports: Ports { address: Some(host.address), uses_tls: self.uses_tls, ..ports(host.port) },
             network: Network { optional_client_certificates, ..network(host) },
         }

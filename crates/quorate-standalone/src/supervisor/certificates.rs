@@ -25,7 +25,7 @@ pub(crate) use super::tls::Names;
 use super::{
     Members, SupervisorError,
     cluster_dir::MemberDir,
-    network::{Network, Site},
+    network::{MemberAddresses, Network},
     observe::readable_members,
     state::MemberFile,
     tls::{self, TlsError, UserFiles},
@@ -236,7 +236,7 @@ impl Members {
                 continue;
             }
 
-            let site = Site::for_member(&dir, &file)?;
+            let site = MemberAddresses::for_member(&dir, &file)?;
             let request = tls::leaf_request(&file, side, &issuer, &self.names.lock());
             let issued = issuer.issue(&request, Timestamp::now(), self.policy.certificate_lifetime)?;
             let usages = tls::usages(side, site.network.optional_client_certificates);

@@ -14,7 +14,7 @@ use std::{
 use jiff::Timestamp;
 use quorate_etcd::http::Http;
 use quorate_member::{
-    Addresses, Closing, EtcdReadiness, Launch, clean_stop, data::contents, is_unresponsive, render,
+    Addresses, DatabaseCloseWatch, EtcdReadiness, Launch, clean_stop, data::contents, is_unresponsive, render,
 };
 use quorate_plan::{
     Admission, ClusterState, Contents, MemberName, MemberTemplate, Side, Sides, initial_check::Start,
@@ -31,7 +31,7 @@ use super::{
     Members, SupervisorError,
     child::ProcessId,
     cluster_dir::MemberDir,
-    network::Site,
+    network::MemberAddresses,
     observe::{readable_members, running},
     ports,
     process_state::{ProcessState, crash::Stderr},
@@ -99,7 +99,7 @@ impl Members {
             member => member?,
         };
 
-        let site = Site::for_member(&dir, &file)?;
+        let site = MemberAddresses::for_member(&dir, &file)?;
         let Some(admission) = &file.admission else {
             return Ok(None);
         };
@@ -120,7 +120,7 @@ impl Members {
         let refuse = |reason: String| SupervisorError::NotStarted { name: name.clone(), reason };
         let check = self.describe_start(&file, check).runs_check();
         check_data_dir(&dir, &file).map_err(refuse)?;
-        let site = Site::for_member(&dir, &file)?;
+        let site = MemberAddresses::for_member(&dir, &file)?;
         let command = self.start_command(&dir, &file, &site, check)?;
         let binary = command.as_std().get_program().to_owned();
         super::observe::refuse_copy(name, &dir)?;
@@ -181,7 +181,7 @@ impl Members {
         &self,
         dir: &MemberDir,
         file: &MemberFile,
-        site: &Site,
+        site: &MemberAddresses,
         check: bool,
     ) -> Result<Command, SupervisorError> {
         let refuse = |reason| SupervisorError::NotStarted { name: file.name.clone(), reason };
@@ -279,7 +279,7 @@ impl Members {
         let Ok((dir, file)) = self.member(name) else {
             return Ok(());
         };
-        let Ok(site) = Site::for_member(&dir, &file) else {
+        let Ok(site) = MemberAddresses::for_member(&dir, &file) else {
             return Ok(());
         };
 
@@ -328,7 +328,7 @@ impl Members {
         let was_serving = self.is_serving(name).await;
 
         let data = member_dir.data();
-        let closing = Closing::new(&data);
+        let closing = DatabaseCloseWatch::new(&data);
         process.signal(Signal::TERM).map_err(failed)?;
         let has_closed = wait_until(STOP_TIMEOUT, || !process.is_alive() || closing.done()).await;
         if !has_closed {
@@ -347,7 +347,7 @@ impl Members {
         let Ok((dir, file)) = self.member(name) else {
             return false;
         };
-        let Ok(site) = Site::for_member(&dir, &file) else {
+        let Ok(site) = MemberAddresses::for_member(&dir, &file) else {
             return false;
         };
 
@@ -406,7 +406,7 @@ fn check_data_dir(member_dir: &MemberDir, file: &MemberFile) -> Result<(), Strin
 
 /// Returns a member's listen and advertise URLs. A member that listens with and without TLS advertises both
 /// URLs to clients. To peers it advertises the URL that the member list had at its first start.
-fn addresses(file: &MemberFile, site: &Site, admission: &Admission) -> Addresses {
+fn addresses(file: &MemberFile, site: &MemberAddresses, admission: &Admission) -> Addresses {
     let urls = |side| site.urls(side, file.transport.get(side).listen);
     let listen = |side| site.listen_urls(side, file.transport.get(side).listen);
     let client = urls(Side::Client);
@@ -432,7 +432,7 @@ fn addresses(file: &MemberFile, site: &Site, admission: &Admission) -> Addresses
 fn arguments(
     member_dir: &MemberDir,
     file: &MemberFile,
-    site: &Site,
+    site: &MemberAddresses,
     admission: &Admission,
     first_start: bool,
     initial_check: bool,

@@ -15,7 +15,7 @@ use super::{
     InitialCheck, Names, SupervisorError,
     binaries::{Binaries, version_of},
     cluster_dir::{ClusterDir, MemberDir},
-    network::Site,
+    network::MemberAddresses,
     observe::{self, running},
     process_state::ProcessState,
     state::MemberFile,
@@ -142,7 +142,7 @@ impl Members {
     /// Starts taking the snapshot that precedes a minor version change.
     pub(crate) fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), SupervisorError> {
         let (dir, file) = self.member(name)?;
-        let url = Site::for_member(&dir, &file)?.endpoint(&file.transport).client_url;
+        let url = MemberAddresses::for_member(&dir, &file)?.endpoint(&file.transport).client_url;
         let precheck = self
             .program(name)
             .and_then(|etcd| Precheck::new(file.version, &file.options, &etcd, dir.data()));

@@ -67,12 +67,12 @@ impl Network {
 
 /// A member's ports together with its network settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Site {
+pub(crate) struct MemberAddresses {
     pub ports: Ports,
     pub network: Network,
 }
 
-impl Site {
+impl MemberAddresses {
     pub(crate) fn for_member(member_dir: &MemberDir, file: &MemberFile) -> Result<Self, FileError> {
         Ok(Self { ports: file.ports, network: Network::read(member_dir)? })
     }

@@ -7,7 +7,7 @@ use std::{
 
 use quorate_plan::{Sides, Transport};
 
-use super::{network::Site, state::Ports};
+use super::{network::MemberAddresses, state::Ports};
 
 /// The distance between the port blocks of two members. It makes all blocks end in the same digits as 2379,
 /// 2380 and 2381.
@@ -52,7 +52,7 @@ fn block(serial: u64) -> u16 {
 ///
 /// # Errors
 /// Returns a message that names the port in use and tells the user what to do.
-pub(crate) fn check(site: &Site, transport: &Transport, own: &[SocketAddr]) -> Result<(), String> {
+pub(crate) fn check(site: &MemberAddresses, transport: &Transport, own: &[SocketAddr]) -> Result<(), String> {
     for socket in site.sockets(transport) {
         // The process releases its port, but the address must still exist.
         let is_own = own.iter().any(|own| overlaps(*own, socket));
@@ -70,7 +70,7 @@ fn overlaps(left: SocketAddr, right: SocketAddr) -> bool {
     left.port() == right.port() && (left == right || has_wildcard)
 }
 
-fn bind_error_message(site: &Site, socket: SocketAddr, error: ErrorKind) -> String {
+fn bind_error_message(site: &MemberAddresses, socket: SocketAddr, error: ErrorKind) -> String {
     let address = socket.ip();
     if error == ErrorKind::AddrNotAvailable {
         return format!(

@@ -17,7 +17,7 @@ use super::{
     Members, SupervisorError,
     cluster_dir::{ClusterDir, MemberDir},
     launch::new_member_file,
-    network::{Network, Site},
+    network::{MemberAddresses, Network},
     observe::member_names,
     ports,
     state::{MemberFile, Ports},
@@ -38,7 +38,7 @@ impl Members {
         &self,
         name: &MemberName,
         template: &MemberTemplate,
-        site: Option<Site>,
+        site: Option<MemberAddresses>,
     ) -> Result<(), TrialError> {
         let command = self.check_restart(name, template, site).map_err(trial_error)?;
         Box::pin(self.trials.run(&command, Some(self.dir.member(name).root()))).await
@@ -67,7 +67,7 @@ impl Members {
         let ports = Ports { address: None, client: 0, peer: 0, metrics: 0, uses_tls: Sides::default() };
         let file =
             MemberFile { admission: Some(Admission::over_data()), ..new_member_file(&name, ports, template) };
-        let site = Site { ports, network: Network::default() };
+        let site = MemberAddresses { ports, network: Network::default() };
 
         let mut command =
             self.start_command(&self.dir.member(&name), &file, &site, true)
@@ -84,15 +84,15 @@ impl Members {
         &self,
         name: &MemberName,
         template: &MemberTemplate,
-        site: Option<Site>,
+        site: Option<MemberAddresses>,
     ) -> Result<Command, SupervisorError> {
         let (dir, current) = self.member(name)?;
         let MemberTemplate { version, options, transport } = template.clone();
-        let current_site = Site::for_member(&dir, &current)?;
+        let current_site = MemberAddresses::for_member(&dir, &current)?;
         let own_sockets = current_site.sockets(&current.transport);
 
         let site = site.unwrap_or(current_site);
-        let site = Site { ports: Ports { address: site.ports.address, ..current.ports }, ..site };
+        let site = MemberAddresses { ports: Ports { address: site.ports.address, ..current.ports }, ..site };
         let next = MemberFile { version, options, transport, ports: site.ports, ..current };
 
         check_files(&dir)?;
@@ -197,7 +197,7 @@ pub(crate) async fn check_restore(current: &Members, prepared: &Path) -> Result<
         check_files(&member_dir)?;
 
         if will_start {
-            let site = Site::for_member(&member_dir, &file)?;
+            let site = MemberAddresses::for_member(&member_dir, &file)?;
             let command = current.start_command(&member_dir, &file, &site, true)?;
             Box::pin(current.trials.run_to_end(&command, Some(member_dir.root())))
                 .await

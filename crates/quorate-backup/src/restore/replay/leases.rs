@@ -22,7 +22,7 @@ struct Tracked {
 
 /// The lease calls around a run of revisions.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Calls {
+pub(super) struct LeaseCalls {
     /// The leases to grant before the revisions.
     pub(super) grant: Vec<i64>,
     /// The leases to revoke afterwards. They have no keys by then, so this adds no revision.
@@ -49,13 +49,13 @@ impl Leases {
     ///
     /// A lease that has no keys at their end is removed from their puts, so that it need not be granted. This
     /// changes only overwritten and deleted versions, which a restore compacts away.
-    pub(super) fn advance(&mut self, revisions: &mut [Revision], recorded: &[Lease]) -> Calls {
+    pub(super) fn advance(&mut self, revisions: &mut [Revision], recorded: &[Lease]) -> LeaseCalls {
         let existed = self.track_keys(revisions);
         for Lease { id, time } in recorded.iter().filter(|lease| existed.contains_key(&lease.id)) {
             self.by_id.entry(*id).and_modify(|lease| lease.ttl = *time);
         }
 
-        let mut calls = Calls::default();
+        let mut calls = LeaseCalls::default();
         for (id, existed) in existed {
             let has_keys = self.by_id.get(&id).is_some_and(|lease| lease.keys > 0);
             if !has_keys {
@@ -124,7 +124,7 @@ fn a_lease_lasts_from_its_first_key_to_its_last() {
     let changes = vec![delete("a"), put("c", 4), put("d", 5), delete("d"), put("e", 6), delete("orphan")];
     let mut revisions = [Revision { changes, ..Revision::default() }];
     let calls = leases.advance(&mut revisions, &[lease(4, 40), lease(5, 50), lease(7, 70)]);
-    assert_eq!(calls, Calls { grant: vec![4, 6], revoke: vec![2] });
+    assert_eq!(calls, LeaseCalls { grant: vec![4, 6], revoke: vec![2] });
     assert_eq!(
         revisions[0].changes.iter().map(|change| change.lease).collect::<Vec<_>>(),
         [0, 4, 0, 0, 6, 0]
@@ -133,6 +133,6 @@ fn a_lease_lasts_from_its_first_key_to_its_last() {
 
     let changes = vec![put("b", 0), delete("c"), put("f", 4), put("g", 2)];
     let calls = leases.advance(&mut [Revision { changes, ..Revision::default() }], &[lease(2, 25)]);
-    assert_eq!(calls, Calls { grant: vec![2], revoke: vec![1] });
+    assert_eq!(calls, LeaseCalls { grant: vec![2], revoke: vec![1] });
     assert_eq!(leases.all(), [lease(2, 25), lease(3, 30), lease(4, 40), lease(6, EXPIRED_LEASE_TTL)]);
 }

@@ -12,18 +12,18 @@ use crate::{
     error::{HostsError, Result},
     hosts::{
         protocol::Request,
-        share::{self, Share},
+        share::{self, StoreVisibility},
         stored_state::{HostEntry, StoredState},
     },
 };
 
 impl Admin {
     /// Asks the hosts what they see at the path of `store`, if that is the directory in `spec.backup`.
-    pub(crate) async fn share(&self, state: &StoredState, store: &BackupStore) -> Option<Share> {
+    pub(crate) async fn share(&self, state: &StoredState, store: &BackupStore) -> Option<StoreVisibility> {
         if !share::is_directory(state, store) {
             return None;
         }
-        Share::from_reports(state, &self.agents.reports(state).await)
+        StoreVisibility::from_reports(state, &self.agents.reports(state).await)
     }
 
     /// Refuses a store that only the hosts have.
@@ -41,7 +41,7 @@ impl Admin {
     /// this machine.
     pub(crate) async fn query_store(&self, state: &StoredState, query: &StoreQuery) -> StoreCheck {
         let reports = self.agents.reports(state).await;
-        let share = Share::from_reports(state, &reports);
+        let share = StoreVisibility::from_reports(state, &reports);
 
         let mut requests = Vec::new();
         for (host, response) in state.hosts.iter().zip(&reports) {
@@ -68,7 +68,7 @@ impl Admin {
         (&host.spec.name, response.unwrap_or_else(|error| StoreCheck::failed(None, &error)))
     }
 
-    async fn query_here(&self, share: Option<&Share>, query: &StoreQuery) -> StoreCheck {
+    async fn query_here(&self, share: Option<&StoreVisibility>, query: &StoreQuery) -> StoreCheck {
         if !self.dir.is_of_agent()
             && let Some(share) = share
             && let Err(error) = share.check_this_machine().await

@@ -22,7 +22,7 @@ use crate::{
         extras::drain_notice,
         stored_state::{MemberEntry, StoredState},
     },
-    supervisor::{InitialCheck, SupervisorError, cluster_dir::MemberDir, log_tail, network::Site},
+    supervisor::{InitialCheck, SupervisorError, cluster_dir::MemberDir, log_tail, network::MemberAddresses},
 };
 
 /// How often the member is checked when nothing signals a change.
@@ -151,7 +151,7 @@ impl Agent {
 
     /// Creates the member's directory. Every step can be repeated after a crash, and etcd does not start
     /// before the last step is complete.
-    fn create_member(&self, member: &MemberEntry, site: &Site) -> Result<()> {
+    fn create_member(&self, member: &MemberEntry, site: &MemberAddresses) -> Result<()> {
         let name = &member.name;
         let dir = self.dir.member(name);
         if !files::exists(dir.root())? {
@@ -302,7 +302,7 @@ impl Agent {
     }
 
     /// Returns the address and the network settings that the member gets when it is recreated.
-    pub(super) fn desired_site(&self) -> Option<Site> {
+    pub(super) fn desired_site(&self) -> Option<MemberAddresses> {
         let replica = self.replica()?;
         let host = replica.state.host_of(&self.id())?;
         Some(replica.state.site(&host.spec))

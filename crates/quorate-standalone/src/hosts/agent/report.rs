@@ -10,7 +10,7 @@ use crate::{
     supervisor::{
         SupervisorError,
         binaries::Binaries,
-        network::{Network, Site},
+        network::{MemberAddresses, Network},
         ports,
         state::MemberFile,
     },
@@ -68,7 +68,7 @@ impl Agent {
     fn add_member_report(&self, report: &mut Report, name: MemberName, now: Timestamp) {
         let observed = self.members.member(&name).and_then(|(dir, mut file)| {
             let (process, data) = self.members.state(&mut file, now)?;
-            let site = Site::for_member(&dir, &file)?;
+            let site = MemberAddresses::for_member(&dir, &file)?;
             Ok((process, data, site, file))
         });
 
@@ -108,7 +108,7 @@ impl Agent {
         &self,
         name: &MemberName,
         process: Process,
-        site: &Site,
+        site: &MemberAddresses,
         file: &MemberFile,
         now: Timestamp,
     ) -> Process {
