@@ -30,7 +30,7 @@ pub(crate) struct RunArgs {
     #[arg(long, default_value = VOLUME, value_name = "DIR")]
     volume: PathBuf,
     /// A directory that lasts for the lifetime of the Pod.
-    #[arg(long, default_value = POD_DIR, value_name = "DIR")]
+    #[arg(long = "pod-folder", default_value = POD_DIR, value_name = "DIR")]
     pod_dir: PathBuf,
     /// The directory with the member's certificates.
     #[arg(long, default_value = CERTIFICATES, value_name = "DIR")]
