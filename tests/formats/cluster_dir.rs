@@ -58,7 +58,7 @@ fn the_added_fields_and_the_rejection_of_e2e7a12_stay_in_effect() {
         status
             .conditions
             .iter()
-            .any(|condition| condition.message.contains("spec.size"))
+            .any(|condition| condition.message.contains("spec.sise"))
     };
 
     up.run();
