@@ -1,5 +1,6 @@
 //! Members that fail, diverge or cannot be reached.
 
+mod damage;
 mod divergence;
 mod explain;
 mod faults;
