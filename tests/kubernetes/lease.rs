@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// Returns a client that counts its calls, like the operator's, and its metrics.
 async fn connected() -> (Client, Arc<Metrics>) {
-    let metrics = Arc::new(Metrics::of_operator());
+    let metrics = Arc::new(Metrics::for_operator());
     (client::connect(Arc::clone(&metrics)).await.unwrap(), metrics)
 }
 

@@ -38,7 +38,7 @@ fn admin(namespace: &TestNamespace) -> MemberClient {
     let mut credentials = Credentials { client: Some(Arc::new(config)), ..Credentials::default() };
     credentials.names.client = Some("localhost".try_into().unwrap());
     let http = Http::with(
-        credentials.with_password(Password::of_login(login.get("username"), login.get("password"))),
+        credentials.with_password(Password::from_login(login.get("username"), login.get("password"))),
     );
     let url = format!("https://{}:{CLIENT_TLS_PORT}", namespace.address(&namespace.leader()));
     MemberClient::new(Endpoint::at(&url), http, None)
@@ -59,7 +59,9 @@ fn write(namespace: &TestNamespace, changes: &[(&str, Option<&str>)]) -> i64 {
 
 fn values(namespace: &TestNamespace) -> String {
     let client = admin(namespace);
-    let (.., page) = namespace.wait_for(client.page(&KeyRange::of_prefix(b"/app/"), 0, 10)).unwrap();
+    let (.., page) = namespace
+        .wait_for(client.page(&KeyRange::from_prefix(b"/app/"), 0, 10))
+        .unwrap();
     page.entries
         .iter()
         .map(|entry| String::from_utf8_lossy(&entry.value))

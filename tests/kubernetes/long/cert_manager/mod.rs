@@ -261,7 +261,7 @@ fn the_source_of_certificates_changes_without_plain_text() {
 
     apply(&namespace, ISSUED, "mode: Managed");
     eventually("a managed CA is created", || secret(&namespace, "demo-client-ca").is_some());
-    let managed = quorate_pki::CaSet::of(&secret(&namespace, "demo-client-ca").unwrap()).bundle();
+    let managed = quorate_pki::CaSet::from_entries(&secret(&namespace, "demo-client-ca").unwrap()).bundle();
     wait_for_cas(&namespace, &mount, [&manager.root(), &managed]);
     assert_no_failed_write(load);
     assert_no_key_is_exposed(kubectl, "quorate-system");
