@@ -270,7 +270,7 @@ impl Subject for Local {
             }
             Operation::Move => format!("replace {}", self.before.leader.as_ref().unwrap()),
             Operation::Restore => "restore --from $PWD/store --yes --timeout 180".into(),
-            Operation::Uninstall => "down --wipe".into(),
+            Operation::Uninstall => "down --wipe --yes".into(),
         };
         self.released.extend(command.strip_prefix("replace ").map(str::to_owned));
         let result = self
