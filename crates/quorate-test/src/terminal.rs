@@ -28,7 +28,7 @@ const PRELUDE: &str = r#"
 trap 'export -p | command grep " ETCDCTL_" >>variables || true' EXIT
 quorate() {
   case $1 in
-    restore | recover) SHELL=$BASH script -qec "quorate ${*@Q}" /dev/null <<<y ;;
+    restore | recover) SHELL=$BASH script -qec "stty cols 999; quorate ${*@Q}" /dev/null <<<y ;;
     *) command quorate "$@" ;;
   esac
 }

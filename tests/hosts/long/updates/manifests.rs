@@ -14,7 +14,12 @@ use quorate_test::{
 /// Runs `quorate up` on a terminal, and types `response`.
 fn up_on_terminal(hosts: &Hosts, manifest: &str, response: &str) -> Output {
     let (binary, dir) = (quorate_path(), hosts.dir());
-    let line = format!("{} up -f {manifest} --dir {} --etcd {}", binary.display(), dir.display(), etcds());
+    let line = format!(
+        "stty cols 999; {} up -f {manifest} --dir {} --etcd {}",
+        binary.display(),
+        dir.display(),
+        etcds()
+    );
     let mut script = Command::new("script");
     script
         .args(["-qec", &line, "/dev/null"])

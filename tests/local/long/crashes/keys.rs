@@ -100,9 +100,10 @@ fn a_compaction_during_the_read_starts_it_over(up: &Up) {
     put(up, [("/many/999", "changed")]);
     for (flags, code) in [(&["--store", store][..], 0), (&[], 4)] {
         let from = if code == 0 { good } else { crate::keys::revision(up) };
-        // The first progress line fills the pipe after the first pages were read.
+        // The first progress line fills the pipe after the first pages were read, and the second one blocks.
         let (mut errors, mut full) = pipe().unwrap();
-        full.write_all(&vec![b'\n'; PIPE_BYTES - "quorate: ".len()]).unwrap();
+        full.write_all(&vec![b'\n'; PIPE_BYTES - "quorate: comparing (0 %)\n".len()])
+            .unwrap();
         let mut command = up.prepared(&["diff", "--from", &from.to_string()]);
         let child = command.args(flags).stdout(Stdio::piped()).stderr(full).spawn().unwrap();
         drop(command);
