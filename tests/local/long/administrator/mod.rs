@@ -141,7 +141,8 @@ fn a_store_whose_requests_fail() {
 
 #[test]
 fn a_corrupt_member() {
-    play_after_backup(&[Edit::ChangeLog(true)], &[Action::Corrupt]);
+    // After an upgrade, a new member gets a snapshot instead of the raft log.
+    play_after_backup(&[Edit::ChangeLog(true), Edit::Upgrade], &[Action::Corrupt]);
 }
 
 #[test]

@@ -317,6 +317,9 @@ impl Administrator {
         // A recorder that changes its member compares only the end of the log.
         (0..300).try_for_each(|_| self.write())?;
         self.catch_up()?;
+
+        // As in docs/troubleshooting/data-inconsistency.md, because a new member may copy the leader's database.
+        self.production.move_leader(&leader)?;
         self.production.succeed(&["replace", &leader, "--wait"])?;
         self.catch_up()
     }

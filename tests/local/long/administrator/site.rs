@@ -270,6 +270,15 @@ impl Site {
         self.call_member(0, request)
     }
 
+    /// Transfers the leadership from this member to another.
+    pub fn move_leader(&mut self, from: &str) -> Checked {
+        let members = &self.ready.members;
+        let index = members.iter().position(|member| member.name == from).unwrap();
+        let other = members.iter().find(|member| member.name != from).unwrap();
+        let id = u64::from_str_radix(other.id.as_deref().unwrap(), 16).unwrap();
+        self.call_member(index, async |etcd| etcd.move_leader(id).await.map(drop))
+    }
+
     fn call_member<T>(
         &mut self,
         index: usize,
