@@ -11,8 +11,9 @@ use std::{
 use jiff::Timestamp;
 use quorate_api::manifest;
 use quorate_engine::{Engine, StepError};
+use quorate_member::data::contents;
 use quorate_plan as plan;
-use quorate_plan::{Decision, Policy, Step, World};
+use quorate_plan::{Contents, Decision, Policy, Step, World};
 use quorate_standalone::{
     local::{LocalPlatform, setup},
     supervisor::{binaries::Binaries, cluster_dir::ClusterDir},
@@ -68,6 +69,16 @@ pub enum AfterStep {
     Stop,
 }
 
+/// Gives a member that has just started time to create its files. A new reconciler would take the empty directory for lost
+/// data, and start over with another member. That is safe, but a test that crashes after every start would never finish.
+async fn until_data_exists(data: &Path) {
+    // The start may have failed.
+    let deadline = Instant::now() + Duration::from_secs(10);
+    while contents(data) == Contents::Absent && Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
 /// Reconciles until `done` returns true, and calls `then` after each step. Returns the last observed state.
 pub async fn drive(
     up: &Up,
@@ -98,6 +109,9 @@ pub async fn drive(
             match then(&world, step, &result) {
                 AfterStep::Continue => {}
                 AfterStep::Crash => {
+                    if let Step::Start { name, .. } = step {
+                        until_data_exists(&up.member_dir(&name.0).join("data")).await;
+                    }
                     operator = engine(up, policy).await;
                     break;
                 }
