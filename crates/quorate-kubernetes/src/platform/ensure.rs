@@ -33,8 +33,9 @@ impl KubernetesPlatform {
     pub(crate) async fn ensure_objects(&self) -> Result<Vec<SpecProblem>, KubernetesError> {
         let cluster = self.objects.cluster()?;
         if let Some(annotation) = super::formed::damaged_annotation(&cluster) {
-            let why = format!("the annotation {annotation} is damaged; restore it from a copy, or remove it");
-            return Err(KubernetesError::Refused { name: self.objects.name.clone(), reason: why });
+            let message =
+                format!("the annotation {annotation} is damaged; restore it from a copy, or remove it");
+            return Err(KubernetesError::Refused { name: self.objects.name.clone(), reason: message });
         }
         Box::pin(self.resume_restored(&cluster)).await?;
 

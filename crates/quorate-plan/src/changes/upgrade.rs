@@ -180,8 +180,8 @@ impl MinorChange<'_, '_> {
         }
 
         let recent_failure = states().find_map(|state| match state {
-            SnapshotState::Failed { at, reason: why } if waited(*at, self.view.now) < RETRY_INTERVAL => {
-                Some(why)
+            SnapshotState::Failed { at, reason: error } if waited(*at, self.view.now) < RETRY_INTERVAL => {
+                Some(error)
             }
             _ => None,
         });

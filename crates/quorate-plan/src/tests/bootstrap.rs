@@ -55,7 +55,7 @@ fn a_failed_attempt_is_discarded_entirely() {
     check([
         ("not in time", running(&[1, 2], 20), all),
         ("restored data is being read", running(&[], 200).with(|w| w.desired.restores = true), "wait"),
-        ("a folder was emptied", running(&[1, 2, 3], 5).emptied(2), all),
+        ("a directory was emptied", running(&[1, 2, 3], 5).emptied(2), all),
         ("emptied, and it does not answer", running(&[1, 3], 5).dead(2).emptied(2), all),
         ("the version was edited", running(&[1, 2], 5).with(newer), all),
         (

@@ -31,7 +31,7 @@ fn a_member_joins_step_by_step() {
         ),
         ("far behind", lagging(cluster(3, 5).learner(4, true), 400), "wait"),
         (
-            "far behind a voter whose folder was emptied",
+            "far behind a voter whose directory was emptied",
             lagging(cluster(3, 5).learner(4, true), 1000).emptied(3).change(3, ahead),
             "wait",
         ),

@@ -144,7 +144,7 @@ fn waiting(facts: &Facts<'_>, pod: &PodView) -> Option<(Process, Option<Blocker>
     };
     let retries = "Kubernetes keeps trying, and waiting is usually enough";
 
-    let (why, blocker) = match (&facts.pod_wait, &pod.unschedulable) {
+    let (cause, blocker) = match (&facts.pod_wait, &pod.unschedulable) {
         (Some(PodWait::Zone(zone)), Some(_)) => (
             format!("its disk is in zone {zone}, which has no node in service; add a node there"),
             Some(Blocker::Infrastructure),
@@ -179,7 +179,7 @@ fn waiting(facts: &Facts<'_>, pod: &PodView) -> Option<(Process, Option<Blocker>
     };
 
     Some((
-        Process::Blocked { reason: why, at: stage_began(facts, pod).unwrap_or(Timestamp::UNIX_EPOCH) },
+        Process::Blocked { reason: cause, at: stage_began(facts, pod).unwrap_or(Timestamp::UNIX_EPOCH) },
         blocker,
     ))
 }
