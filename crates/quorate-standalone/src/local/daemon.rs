@@ -102,7 +102,7 @@ pub async fn run(
         }
 
         backups.close().await;
-        info!(target: SUMMARY, "stopping the members, the leader last; their data is kept");
+        info!(target: SUMMARY, "stopping the members, the leader last");
         Ok(engine.platform().members.stop_all().await?)
     };
     tokio::join!(Box::pin(members), Box::pin(backups.follow(generation))).0?;
