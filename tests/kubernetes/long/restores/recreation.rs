@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use quorate_plan::status::ClusterStatus;
+use quorate_plan::{status::ClusterStatus, version::DEFAULT_VERSION};
 use quorate_test::{
     cloud::Cloud,
     kubernetes::namespace::{TestNamespace, secret},
@@ -277,9 +277,10 @@ fn a_failed_installation_is_not_in_the_way_of_the_next_one() {
     let release = Release::new("quorate-retry");
     let home = &release.home;
 
-    // No member starts, so the PVCs go with the cluster.
+    // No member starts, so the PVCs go with the cluster. Without a version, a Pod would first have to read the backup's.
+    let version = format!("--set=spec.version={DEFAULT_VERSION}");
     for bootstrap in ["--set=spec.bootstrap=null", "--set=spec.bootstrap.adopt=true"] {
-        release.install(&[bootstrap, "--set=spec.podTemplate.spec.nodeSelector.pool=none"]);
+        release.install(&[bootstrap, &version, "--set=spec.podTemplate.spec.nodeSelector.pool=none"]);
         until("a member has a PVC", || member_pvcs(home), |pvcs| !pvcs.is_empty());
         release.uninstall();
         until("the PVCs are deleted", || member_pvcs(home), Vec::is_empty);
