@@ -95,12 +95,12 @@ pub use timing::joining;
 pub use transport::{PeerDomain, Scheme, Side, Sides, Transport};
 pub use version::EtcdVersion;
 pub use world::{
-    Admission, Attempts, BackupReach, Blocker, CLOCKS_DIFFER, Change, ClusterState, Configuration,
-    ConfigurationRecord, Contents, Data, Deferral, Desired, Draining, Drift, DriftCause, Eviction, Failure,
-    FormerCluster, InPlace, InPlaceChange, Member, MemberConfig, MemberListEntry, MemberTemplate, Membership,
-    Peer, PlatformKind, PodSettings, ProblemKind, Process, Record, Report, Resources, SecurityRecord,
-    Shortage, Snapshot, SnapshotState, SourceMember, Space, SpecProblem, Stall, Successor, Trial, TrialError,
-    Trials, World, elapsed,
+    Admission, Attempts, AwaitedCredentials, BackupReach, Blocker, CLOCKS_DIFFER, Change, ClusterState,
+    Configuration, ConfigurationRecord, Contents, Data, Deferral, Desired, Draining, Drift, DriftCause,
+    Eviction, Failure, FormerCluster, InPlace, InPlaceChange, Member, MemberConfig, MemberListEntry,
+    MemberTemplate, Membership, Peer, PlatformKind, PodSettings, ProblemKind, Process, Record, Report,
+    Resources, SecurityRecord, Shortage, Snapshot, SnapshotState, SourceMember, Space, SpecProblem, Stall,
+    Successor, Trial, TrialError, Trials, World, elapsed,
 };
 
 /// Returns the next action for a cluster. At most one step of the decision takes a voter down, and only if

@@ -4,6 +4,7 @@
 use kube::ResourceExt;
 use quorate_api::{BackupPolicy, EtcdCluster};
 use quorate_backup::pod::credentials::{Question, Receiver};
+use quorate_plan::AwaitedCredentials;
 use serde_json::json;
 use tracing::info;
 
@@ -16,8 +17,10 @@ use crate::{cache::store::Identity, labels, render};
 
 impl KubernetesPlatform {
     /// Returns why the credentials from the backup are not in place yet.
-    pub(super) fn awaited_credentials(&self) -> Option<String> {
-        self.backup_credentials.lock().as_ref()?.waiting.clone()
+    pub(super) fn awaited_credentials(&self) -> Option<AwaitedCredentials> {
+        let fetch = self.backup_credentials.lock();
+        let fetch = fetch.as_ref()?;
+        Some(AwaitedCredentials { reason: fetch.waiting.clone()?, is_refused: fetch.query.is_refused })
     }
 
     /// Continues to read the credentials, if the cluster is about to get its first members and its backup may have any.

@@ -9,7 +9,10 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
-use quorate_backup::pod::credentials::{Question, Receiver};
+use quorate_backup::pod::{
+    REFUSED,
+    credentials::{Question, Receiver},
+};
 use quorate_plan::{Desired, MemberName, Transport, configuration};
 use tracing::warn;
 
@@ -26,6 +29,8 @@ use crate::{
 
 /// The back-off after a failed attempt.
 const RETRY_INTERVAL: Duration = Duration::from_secs(20);
+/// The exit code with which `quorate` refuses a request.
+const EXIT_REFUSED: i32 = 3;
 
 /// The progress of one question.
 pub(super) struct BackupQuery {
@@ -33,6 +38,8 @@ pub(super) struct BackupQuery {
     subject: String,
     pod: Option<Pod>,
     failure: Option<(Instant, String)>,
+    /// Whether the last Pod that ended has refused the restore.
+    pub is_refused: bool,
 }
 
 /// The cluster that asks.
@@ -64,7 +71,7 @@ fn subject(cluster: &EtcdCluster) -> String {
 
 impl BackupQuery {
     pub(crate) fn new(cluster: &EtcdCluster) -> Self {
-        Self { subject: subject(cluster), pod: None, failure: None }
+        Self { subject: subject(cluster), pod: None, failure: None, is_refused: false }
     }
 
     /// Returns whether the spec or the restore request has changed since the question was asked.
@@ -97,16 +104,20 @@ impl BackupQuery {
             .await
             .map_err(|error| error.to_string())?;
 
-        let answer = match pod.filter(|pod| pod.uid() == uid).as_ref().map(progress) {
+        let progress = pod.filter(|pod| pod.uid() == uid).as_ref().map(progress);
+        let is_refused = matches!(progress, Some(PodProgress::Exited { code: EXIT_REFUSED, .. }));
+        let answer = match progress {
             Some(PodProgress::Starts(reason)) => return Err(self.describe(&format!("Pod {name}: {reason}"))),
             Some(PodProgress::Runs) => {
                 return Err(self.describe(&format!("Pod {name} is reading the store")));
             }
             Some(PodProgress::Exited { code: 0, message }) => Ok(message),
+            Some(PodProgress::Exited { message, .. }) if is_refused => Err(format!("{REFUSED}{message}")),
             Some(PodProgress::Exited { message, .. } | PodProgress::Lost(message)) => Err(message),
             None => Err(format!("Pod {name} was deleted")),
         };
 
+        self.is_refused = is_refused;
         self.delete_pod(objects).await;
         answer.map_err(|error| self.fail(&error))
     }

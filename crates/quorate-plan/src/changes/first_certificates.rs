@@ -11,8 +11,12 @@ use crate::{
 
 /// Creates the missing CAs as a part of `operation`, or waits until the certificates are available.
 pub(crate) fn prepare(world: &World, operation: Operation) -> Option<Decision> {
-    if let Some(reason) = &world.desired.awaited_credentials {
-        let reason = format!("waiting for the version or the credentials in the backup: {reason}");
+    if let Some(awaited) = &world.desired.awaited_credentials {
+        let reason = if awaited.is_refused {
+            awaited.reason.clone()
+        } else {
+            format!("waiting for the version or the credentials in the backup: {}", awaited.reason)
+        };
         return Some(Decision::wait(WaitingOn::Restore, operation, reason));
     }
 

@@ -180,9 +180,14 @@ fn is_edit_at_fault(world: &World) -> bool {
 /// Returns the obstacle that the planner waits for.
 fn in_decision(status: &ClusterStatus, world: &World, decision: &Decision) -> Option<Obstacle> {
     let is_forming = world.record.cluster_id.is_none();
+    let is_refused = world
+        .desired
+        .awaited_credentials
+        .as_ref()
+        .is_some_and(|awaited| awaited.is_refused);
 
     let grace_period = match decision.waiting_on()? {
-        _ if is_forming && world.members.iter().any(cannot_form) => LATE_OBJECT,
+        _ if is_forming && (is_refused || world.members.iter().any(cannot_form)) => LATE_OBJECT,
         WaitingOn::Administrator => LATE_OBJECT,
         // Such a cluster may have no member yet that `Degraded` could report.
         WaitingOn::Restore | WaitingOn::Member | WaitingOn::Retry if is_forming => PROGRESS_DEADLINE,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{builder::*, replacing::with_data_request, trust::listens};
 use crate::{
-    Admission, ClusterState, Member, Review, Sides, Step, Transport, World,
+    Admission, AwaitedCredentials, ClusterState, Member, Review, Sides, Step, Transport, World,
     auth::AuthStore,
     certificates::Source,
     review,
@@ -132,8 +132,9 @@ fn the_first_member_of_a_restore_waits_for_its_certificates() {
     let lost = restoring().with(|world| world.certificates = Sides::default());
     assert_eq!(lost.decision_summary(), "AddAuthority, AddAuthority");
 
-    let in_backup = lost.with(|world| world.desired.awaited_credentials = Some("no private key".into()));
-    in_backup.waits_for("credentials in the backup: no private key");
+    let awaited = AwaitedCredentials { reason: "the store is down".into(), is_refused: false };
+    let in_backup = lost.with(|world| world.desired.awaited_credentials = Some(awaited));
+    in_backup.waits_for("credentials in the backup: the store is down");
 }
 
 #[test]

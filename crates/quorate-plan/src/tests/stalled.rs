@@ -5,7 +5,7 @@ use super::{
     configuration::{EDIT_FAILS, Outcome, PASSES, edited, reviewed, reviewed_after, with_edit},
 };
 use crate::{
-    Blocker, Member, PodSettings, ProblemKind, Process, SpecProblem, TrialError, World,
+    AwaitedCredentials, Blocker, Member, PodSettings, ProblemKind, Process, SpecProblem, TrialError, World,
     certificates::Source,
     status::{
         ClusterStatus, Condition,
@@ -93,7 +93,10 @@ fn an_obstacle_stalls_the_cluster_after_its_grace_period() {
         world.certificates.client.problem = Some("Secret tls is missing".into());
     });
     let no_backup = forming().change(1, blocked(Blocker::RestoreRefused("no backup".into())));
-    let no_credentials = none(3).with(|world| world.desired.awaited_credentials = Some("no key".into()));
+    let awaiting = |is_refused| {
+        let awaited = AwaitedCredentials { reason: "the cause".into(), is_refused };
+        none(3).with(|world| world.desired.awaited_credentials = Some(awaited))
+    };
 
     let mut wrong = Vec::new();
     for (case, world, grace_period, cause) in [
@@ -130,7 +133,8 @@ fn an_obstacle_stalls_the_cluster_after_its_grace_period() {
             600,
             "the blocker",
         ),
-        ("unreadable credentials", no_credentials, 600, "no key"),
+        ("unreadable credentials", awaiting(false), 600, "the cause"),
+        ("a restore that is refused before any member exists", awaiting(true), 120, "the cause"),
     ] {
         let found = stalls(&world);
         let is_right = found.as_ref().is_some_and(|(seconds, status)| {

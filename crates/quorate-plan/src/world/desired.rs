@@ -48,7 +48,7 @@ pub struct Desired {
     /// Whether the first member starts from a backup or a previous member's data, and the others join it.
     pub restores: bool,
     /// Why the credentials in that backup are not in place yet. Until they are, none are generated.
-    pub awaited_credentials: Option<String>,
+    pub awaited_credentials: Option<AwaitedCredentials>,
     /// Whether to migrate an existing cluster instead of bootstrapping a new cluster.
     pub joins: bool,
     /// The request to finish or abandon the migration, if any.
@@ -69,6 +69,15 @@ pub struct Desired {
     pub replaces_misplaced: bool,
     /// What is wrong with the spec, or risky. The `SpecApplied` condition reports these.
     pub problems: Vec<SpecProblem>,
+}
+
+/// Why the etcd version or the credentials of a backup have not been read yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AwaitedCredentials {
+    /// The description, which is only displayed.
+    pub reason: String,
+    /// Whether the restore cannot succeed until the spec or the store is changed.
+    pub is_refused: bool,
 }
 
 /// A problem with one part of the spec.

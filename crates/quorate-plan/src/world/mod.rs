@@ -36,7 +36,7 @@ pub use self::{
         Candidate, Configuration, ConfigurationRecord, MemberConfig, MemberTemplate, PodSettings,
     },
     data::{Contents, Data},
-    desired::{Desired, ProblemKind, SpecProblem},
+    desired::{AwaitedCredentials, Desired, ProblemKind, SpecProblem},
     facts::{Blocker, Deferral, Drift, DriftCause, InPlace, InPlaceChange, PlatformKind},
     former::{BackupReach, FormerCluster},
     member::{Admission, ClusterState, Draining, Member, Peer, Process},

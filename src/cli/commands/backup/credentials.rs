@@ -3,9 +3,13 @@
 use clap::{Args, ValueEnum};
 use quorate_api::{BackupIdentity, BackupSource, BackupStore};
 use quorate_backup::{
-    ClusterCredentials,
+    ClusterCredentials, RestoreError,
     format::layout::Owner,
-    pod::{FROM_BACKUP, credentials::Request, work::write_termination_message},
+    pod::{
+        FROM_BACKUP,
+        credentials::{Request, TransferError},
+        work::write_termination_message,
+    },
     timeline::TimelineId,
 };
 use quorate_kubernetes::labels;
@@ -13,7 +17,7 @@ use quorate_plan::auth::ADMIN;
 use quorate_util::yaml;
 use serde_json::{Value, json};
 
-use super::{identity::store_error, restore::select};
+use super::{identity::store_error, preview::as_in_guard, restore::select};
 use crate::cli::ui::{
     exit::{self, CommandError, ExitCode},
     output::print_json,
@@ -95,7 +99,13 @@ pub(crate) struct SendArgs {
 /// Writes the credentials in a backup to the container's termination message, encrypted for the operator.
 pub(crate) async fn send(args: &SendArgs) -> Result<(), CommandError> {
     let request: Request = serde_json::from_str(&args.request)?;
-    Ok(write_termination_message(&request.answer().await?)?)
+    let answer = request.answer().await.map_err(|error| match error {
+        TransferError::Select(error) => as_in_guard(&error),
+        TransferError::Key(error) => as_in_guard(&error),
+        TransferError::Store(error) => as_in_guard(&RestoreError::from(error)),
+        TransferError::Invalid => CommandError::failed(error),
+    })?;
+    Ok(write_termination_message(&answer)?)
 }
 
 fn secrets(cluster: &str, credentials: &ClusterCredentials) -> Vec<Value> {

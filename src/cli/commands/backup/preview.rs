@@ -69,7 +69,7 @@ fn quota(spec: &EtcdClusterSpec) -> Option<i64> {
 }
 
 /// Gives an error the exit code of the real restore, in which the guard decides what is refused.
-fn as_in_guard(error: &(dyn std::error::Error + 'static)) -> CommandError {
+pub(super) fn as_in_guard(error: &(dyn std::error::Error + 'static)) -> CommandError {
     if is_refusal(error) {
         CommandError::refused(&[error])
     } else {
