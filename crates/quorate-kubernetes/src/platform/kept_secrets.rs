@@ -118,6 +118,10 @@ impl KubernetesPlatform {
         desired: &Desired,
     ) -> Result<(), KubernetesError> {
         let is_kept = keeps_data(cluster, &self.objects.pvcs());
+        // The Secrets are released just before the cluster is recorded as formed. An interruption must not undo that.
+        if !is_kept && formed(cluster).is_none() && !render::deletes_pvcs_with(cluster) {
+            return Ok(());
+        }
         Ok(self.set_secrets_kept(cluster, desired, is_kept).await?)
     }
 
