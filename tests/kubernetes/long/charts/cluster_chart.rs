@@ -174,7 +174,8 @@ fn a_release_is_upgraded_without_restarts_and_keeps_its_data_when_uninstalled() 
                 "{.items[*].metadata.name}",
             )
     };
-    until("the cluster is deleted", left, String::is_empty);
+    let kept_with_the_data = "shop-etcd-client shop-etcd-client-ca shop-etcd-peer-ca";
+    until("the cluster is deleted", left, |names| names == kept_with_the_data);
     until("the user's Secret is deleted", || secret(namespace, "shop-etcd-app-etcd").is_none(), |gone| *gone);
     assert_eq!(release.pvcs(), pvcs, "the data and the backups must be kept");
 
