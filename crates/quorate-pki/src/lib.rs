@@ -5,11 +5,11 @@
 //! ```
 //! use std::time::Duration;
 //!
-//! use quorate_pki::{Authority, Certificate, Request};
+//! use quorate_pki::{Ca, Certificate, Request};
 //!
 //! let now = jiff::Timestamp::now();
 //! let day = Duration::from_secs(24 * 3600);
-//! let ca = Authority::generate("demo peer CA", now, 365 * day)?;
+//! let ca = Ca::generate("demo peer CA", now, 365 * day)?;
 //! let request = Request { common_name: "demo-a".into(), names: vec!["127.0.0.1".into()] };
 //! let issued = ca.issue(&request, now, 30 * day)?;
 //! assert!(Certificate::read(&issued.certificate)?.is_signed_by(ca.facts()));

@@ -3,7 +3,7 @@
 //! ```
 //! use quorate_telemetry::metrics::Metrics;
 //!
-//! let metrics = Metrics::of_operator();
+//! let metrics = Metrics::for_operator();
 //! metrics.operator().leader(true);
 //! assert!(metrics.render()?.contains("quorate_leader 1"));
 //! # Ok::<(), Box<dyn std::error::Error>>(())

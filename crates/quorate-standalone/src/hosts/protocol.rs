@@ -93,7 +93,7 @@ pub(super) enum Request {
     Seed(SeedOrder),
 }
 
-/// The body of [`Request::Amend`].
+/// The body of [`Request::ChangeSettings`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum SettingsChange {
     /// [`ChangeRequest::Apply`] with a complete spec.
@@ -114,7 +114,7 @@ impl From<SettingsChange> for ChangeRequest {
     }
 }
 
-/// Completes the spec in a [`Request::Wish`] with the [`Added`] fields of the `accepted` spec.
+/// Completes the spec in a [`Request::Change`] with the [`Added`] fields of the `accepted` spec.
 pub(super) fn complete_wish(mut change: ChangeRequest, accepted: &EtcdClusterSpec) -> ChangeRequest {
     if let ChangeRequest::Apply(Some(spec), _) = &mut change {
         Added::split_off(&mut accepted.clone()).merge_into(spec);
