@@ -117,7 +117,7 @@ impl Call {
     ///
     /// Every call has a deadline, because several never return without a quorum, and MoveLeader never returns
     /// if the target is stopped. The short ones bound how long a member that is known to be down delays a reconcile pass, or fit
-    /// three attempts into an agent's lease. A [`patient`](crate::patient) client extends them.
+    /// three attempts into an agent's lease. [`with_long_deadlines`](crate::MemberClient::with_long_deadlines) extends them.
     pub fn deadline(self) -> Duration {
         Duration::from_millis(self.properties().deadline)
     }

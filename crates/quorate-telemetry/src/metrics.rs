@@ -37,7 +37,7 @@ pub struct Metrics {
     totals: Totals,
     operator: OperatorMetrics,
     clusters: Clusters,
-    /// The per-cluster metrics. `None` unless the handle was created by [`Self::of_cluster`].
+    /// The per-cluster metrics. `None` unless the handle was created by [`Self::for_cluster`].
     cluster: Option<Arc<Cluster>>,
     previous: Mutex<PreviousValues>,
 }

@@ -61,7 +61,7 @@ impl fmt::Debug for Protection {
 /// The secrets on which the certificates and passwords of a cluster's clients depend. The `Debug` output omits them.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterCredentials {
-    /// The entries of the CAs that Quorate manages, as [`CaSet::of`] reads them.
+    /// The entries of the CAs that Quorate manages, as [`CaSet::from_entries`] reads them.
     pub authorities: Sides<BTreeMap<String, String>>,
     /// The admin password, from which the users' passwords are derived.
     pub password: Option<Password>,

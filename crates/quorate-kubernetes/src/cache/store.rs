@@ -161,7 +161,7 @@ impl<V: View> Inner<V> {
 }
 
 impl<V: View> Store<V> {
-    /// Locks the objects. Changes through the guard are not visible to [`Self::of_cluster`].
+    /// Locks the objects. Changes through the guard are not visible to [`Self::for_cluster`].
     pub(crate) fn lock(&self) -> MappedMutexGuard<'_, BTreeMap<Key, Arc<V>>> {
         MutexGuard::map(self.inner.lock(), |inner| &mut inner.objects)
     }

@@ -206,7 +206,7 @@ pub struct GuardReport {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "why")]
     pub reason: Option<String>,
-    /// What [`Self::why`] is about.
+    /// What [`Self::reason`] is about.
     pub code: ReasonCode,
     /// In [`Phase::Waiting`], the reason why etcd could not start even after a start request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -402,7 +402,7 @@ pub enum Phase {
     Waiting,
     /// The guard is waiting for the DNS names of the peers to resolve.
     Resolving,
-    /// The guard refuses to start etcd for the reason in [`GuardReport::why`], and keeps checking.
+    /// The guard refuses to start etcd for the reason in [`GuardReport::reason`], and keeps checking.
     Refused,
     /// etcd is running.
     Running,
