@@ -157,9 +157,9 @@ fn footprint(report: &mut Report, hosts: &Hosts) {
     up.write_spec(&format!("{{size: 3, version: {}}}", hosts.binary.version));
     up.run();
     up.wait_ready(3);
-    let engine = hosts.leading_agent();
+    let leading = hosts.leading_agent();
     let name = |host| {
-        if host == engine {
+        if host == leading {
             "the leading agent"
         } else {
             "another agent"

@@ -8,7 +8,7 @@ use quorate_test::{
     HANG_TIMEOUT,
     corruption::{WRITTEN, corrupt},
     etcd::{binary, wait_until},
-    in_process::{engine, fast_policy, runtime},
+    in_process::{fast_policy, reconciler, runtime},
     load::{connect, endpoints},
     up::Up,
 };
@@ -131,7 +131,7 @@ fn data_that_changed_after_a_clean_stop_is_checked() {
 
     let stop = Step::Stop { name: MemberName(victim.clone()) };
     runtime().block_on(async {
-        let mut operator = engine(&up, fast_policy()).await;
+        let mut operator = reconciler(&up, fast_policy()).await;
         let (world, _) = operator.observe().await.unwrap();
         operator.execute(&world, &stop).await.unwrap();
     });

@@ -148,8 +148,8 @@ proptest! {
         one.name = name;
         one.image = image;
         let news = known.put(one, 0);
-        let wish = known.desired_keys();
-        for (key, wanted) in &wish.entries {
+        let desired = known.desired_keys();
+        for (key, wanted) in &desired.entries {
             let prefix = Format::ALL.iter().find(|format| {
                 key.strip_prefix('/').unwrap_or(key).starts_with(&format!("{}/", format.name()))
             });
@@ -165,7 +165,7 @@ proptest! {
             }
         }
         // Every port is registered, or is reported as ignored or refused.
-        prop_assert!(!wish.entries.is_empty() || !news.refused.is_empty() || !news.ignored.is_empty());
+        prop_assert!(!desired.entries.is_empty() || !news.refused.is_empty() || !news.ignored.is_empty());
     }
 
     #[test]

@@ -162,7 +162,7 @@ async fn a_failing_pod_webhook_is_reported_and_does_not_stop_the_pass() {
     assert_eq!(platform.ensure_objects().await.unwrap(), []);
     let member = platform.observe_cluster().await.unwrap().members.remove(0);
     assert!(member.in_place.due.is_some());
-    quorate_engine::Platform::update_in_place(&platform, &member.name)
+    quorate_reconciler::Platform::update_in_place(&platform, &member.name)
         .await
         .unwrap_err();
     // Other steps get their turn before the next attempt.

@@ -1,4 +1,4 @@
-//! The known faults of etcd that endanger authentication, data or availability, by version.
+//! The known bugs of etcd that endanger authentication, data or availability, by version.
 //!
 //! The warnings of `quorate up`, `validate` and `inspect`, the `AtRisk` condition, the check in
 //! [`server_only`](crate::server_only) and the table in the manual are all derived from [`ADVISORIES`].
@@ -8,7 +8,7 @@ use crate::version::{
     Minor::{V3_5, V3_6, V3_7},
 };
 
-/// What a fault endangers.
+/// What a bug endangers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Threat {
     /// A client that has not logged in can bypass authorization at any time.
@@ -21,10 +21,10 @@ pub enum Threat {
     Availability,
 }
 
-/// A fault that a later release of etcd fixes.
+/// A bug that a later release of etcd fixes.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Advisory {
-    /// The CVE or GHSA identifiers. A fault without one has etcd's issue number or a short name.
+    /// The CVE or GHSA identifiers. A bug without one has etcd's issue number or a short name.
     pub ids: &'static str,
     /// What can happen.
     pub effect: &'static str,

@@ -3,7 +3,7 @@
 //!
 //! This crate is pure. It has no I/O, clock or randomness, and the current time is an argument. Every rule in
 //! [`RULES`] can therefore be tested from a table, run in the simulator and explained to a user. The front
-//! page of `quorate-engine` shows how a `World` is built.
+//! page of `quorate-reconciler` shows how a `World` is built.
 //!
 //! ```
 //! use quorate_plan::{ClusterSize, quorum};

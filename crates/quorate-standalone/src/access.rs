@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use quorate_api::BackupStore;
-use quorate_engine::Observed;
 use quorate_plan::{CLOCKS_DIFFER, Member, World};
+use quorate_reconciler::Observed;
 
 use crate::{
     error::HostsError,

@@ -504,7 +504,7 @@ async fn follow(dir: &Path, reported: &Mutex<Option<(usize, ClusterStatus)>>, st
         };
 
         let leader = match &admin {
-            Some(admin) => admin.survey().await.ok().and_then(|survey| survey.engine.ok()),
+            Some(admin) => admin.survey().await.ok().and_then(|survey| survey.leader.ok()),
             None => None,
         };
         if leader.is_none() {

@@ -10,10 +10,10 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_api::manifest;
-use quorate_engine::{Engine, StepError};
 use quorate_member::data::contents;
 use quorate_plan as plan;
 use quorate_plan::{Contents, Decision, Policy, Step, World};
+use quorate_reconciler::{Reconciler, StepError};
 use quorate_standalone::{
     local::{LocalPlatform, setup},
     supervisor::{binaries::Binaries, cluster_dir::ClusterDir},
@@ -33,14 +33,14 @@ pub fn fast_policy() -> Policy {
 }
 
 /// Creates a reconciler on the cluster directory, as a new `up` does after the previous one has died.
-pub async fn engine(up: &Up, policy: Policy) -> Engine<LocalPlatform> {
+pub async fn reconciler(up: &Up, policy: Policy) -> Reconciler<LocalPlatform> {
     let dir = ClusterDir::new(up.dir());
     let text = std::fs::read_to_string(dir.manifest()).unwrap();
     setup::prepare(&dir, &manifest::read(&text).unwrap(), quorate_api::PinnedDefaults::for_new_cluster())
         .unwrap();
 
     let platform = LocalPlatform::new(dir, etcd_binaries(up).await, up.port).with_policy(policy);
-    Engine::new(platform, policy, Arc::new(Metrics::default()), None)
+    Reconciler::new(platform, policy, Arc::new(Metrics::default()), None)
 }
 
 /// Returns the etcd binaries of a cluster. They are cached, because a test can start hundreds of reconcilers.
@@ -88,7 +88,7 @@ pub async fn drive(
     mut done: impl FnMut(&World, &Decision) -> bool,
 ) -> World {
     let deadline = Instant::now() + limit;
-    let mut operator = engine(up, policy).await;
+    let mut operator = reconciler(up, policy).await;
 
     loop {
         operator.ensure().await.unwrap();
@@ -112,7 +112,7 @@ pub async fn drive(
                     if let Step::Start { name, .. } = step {
                         until_data_exists(&up.member_dir(&name.0).join("data")).await;
                     }
-                    operator = engine(up, policy).await;
+                    operator = reconciler(up, policy).await;
                     break;
                 }
                 AfterStep::Stop => return world,

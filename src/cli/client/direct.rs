@@ -1,7 +1,7 @@
 //! What `explain` and `export` read from a cluster in local mode or on hosts, which they observe themselves.
 
-use quorate_engine::Observed;
 use quorate_plan::{Member, status::ClusterStatus};
+use quorate_reconciler::Observed;
 use quorate_standalone::{
     access::ClusterAccess,
     hosts::admin::Admin,
@@ -43,12 +43,12 @@ impl Direct for ClusterDir {
 impl Direct for Admin {
     async fn observed_and_shown(&self) -> Result<(Observed, Option<ClusterStatus>), CommandError> {
         let survey = self.survey().await?;
-        let reported = survey.engine.ok().map(|(_, status)| status);
+        let reported = survey.leader.ok().map(|(_, status)| status);
         Ok((self.probe(&survey.replica).await?, reported))
     }
 
     async fn missing_reconciler(&self) -> Option<String> {
-        self.survey().await.ok()?.engine.err()
+        self.survey().await.ok()?.leader.err()
     }
 
     async fn flags_of(&self, member: &Member) -> Result<Option<Vec<String>>, CommandError> {

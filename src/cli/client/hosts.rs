@@ -40,7 +40,7 @@ impl Client for Admin {
 
     async fn status(&mut self) -> Result<ClusterStatus, CommandError> {
         let survey = self.survey().await?;
-        if let Err(error) = &survey.engine {
+        if let Err(error) = &survey.leader {
             exit::note(&format!("{error}; showing the status as observed from this machine"));
         }
         // A leading agent reports the others that are too old, but not itself.
@@ -50,7 +50,7 @@ impl Client for Admin {
         let status = Admin::status(self, &survey).await?;
 
         // During a CA rotation, `quorate up` would return only after the old CA is gone.
-        if survey.engine.is_ok()
+        if survey.leader.is_ok()
             && status.joining().is_none()
             && let Err(error) = self.distribute_credentials(&survey.replica, &status)
         {
@@ -127,7 +127,7 @@ impl Client for Admin {
     async fn poll(&mut self, request: &Request, receipt: &Receipt) -> Result<Poll, CommandError> {
         let (survey, poll) = read(self, Duration::ZERO).await?;
         // Clients must get the new CA before the rotation ends.
-        if matches!(request, Request::RotateCertificates) && survey.engine.is_ok() {
+        if matches!(request, Request::RotateCertificates) && survey.leader.is_ok() {
             self.distribute_credentials(&survey.replica, &poll.status)?;
         }
 
@@ -150,14 +150,14 @@ impl Client for Admin {
 /// election before it fails.
 pub(crate) async fn check_leader(admin: &Admin) -> Result<(), CommandError> {
     let survey = admin.survey().await?;
-    if let Err(error) = &survey.engine {
+    if let Err(error) = &survey.leader {
         exit::warn(&format!("{error}, so nothing changes the cluster until one is elected"));
     }
     check_leading_agent(admin, &survey).await
 }
 
 async fn check_leading_agent(admin: &Admin, survey: &Survey) -> Result<(), CommandError> {
-    if let Ok((host, _)) = &survey.engine {
+    if let Ok((host, _)) = &survey.leader {
         admin.check_agent(host).await?;
     }
     Ok(())
@@ -247,7 +247,7 @@ async fn read(admin: &Admin, timeout: Duration) -> Result<(Survey, Poll), Comman
     let current = status.observed_generation == Some(cluster.generation)
         && status.cluster_id == cluster.record.cluster_id.map(|id| id.to_string());
 
-    let rejections = if survey.engine.is_ok() && !status.holds(ConditionType::Ready) {
+    let rejections = if survey.leader.is_ok() && !status.holds(ConditionType::Ready) {
         status.rejections.clone()
     } else {
         Vec::new()

@@ -10,13 +10,13 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_engine::{Clients, observe_world};
 use quorate_plan as plan;
 use quorate_plan::{
     Policy, RULES, WaitingOn,
     divergence::{Divergence, Outcome},
     status::{ClusterStatus, ConditionType, DecisionStatus, StepStatus},
 };
+use quorate_reconciler::{Clients, observe_world};
 use quorate_telemetry::metrics::Metrics;
 use serde::Serialize;
 use serde_json::json;

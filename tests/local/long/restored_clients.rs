@@ -163,9 +163,9 @@ fn a_restore_passes_the_former_raft_index_or_says_that_clients_must_restart() {
                 (1_000_001, false, Some("RESTART ALL"), false),
                 (7000, true, None, false),
             ] {
-                let (name, folder) = (MemberName("seed".into()), tempfile::tempdir().unwrap());
+                let (name, dir) = (MemberName("seed".into()), tempfile::tempdir().unwrap());
                 let seed =
-                    Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "new", dir: folder.path() };
+                    Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "new", dir: dir.path() };
                 let clients = ClientAccess {
                     admin: Some(new.clone()),
                     administrators: vec!["renamed".into()],
@@ -176,7 +176,7 @@ fn a_restore_passes_the_former_raft_index_or_says_that_clients_must_restart() {
                 let restored = restore(clients, &programs, &file, &seed, None).await.unwrap();
                 let said = restored.notes.iter().find(|(label, _)| label == "tokens");
                 assert_eq!(said.map(|(_, text)| &text[..11]), note, "{}", binary.version);
-                let etcd = TemporaryEtcd::start(&programs, &name, folder.path(), &[]).await.unwrap();
+                let etcd = TemporaryEtcd::start(&programs, &name, dir.path(), &[]).await.unwrap();
                 let report = etcd.report().await.unwrap();
                 assert_eq!((report.applied_index > raft_index, report.revision), (passes, restored.revision));
                 assert_eq!(etcd.client().accepts_password(ADMIN, &new).await, Ok(true));

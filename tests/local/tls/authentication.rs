@@ -10,7 +10,6 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_engine::{Clients, observe_world};
 use quorate_etcd::{
     Credentials,
     http::{Http, HttpError},
@@ -19,6 +18,7 @@ use quorate_etcd::{
 use quorate_pki::{Ca, Issued, Request, SecretKey};
 use quorate_plan as plan;
 use quorate_plan::{Membership, Policy, version::Minor};
+use quorate_reconciler::{Clients, observe_world};
 use quorate_standalone::{
     local::LocalPlatform,
     supervisor::{binaries::Binaries, cluster_dir::ClusterDir},

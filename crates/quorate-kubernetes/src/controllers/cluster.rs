@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use quorate_api::{API_VERSION, KIND};
-use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, PassPermit, Platform};
 use quorate_plan::{Policy, status::ClusterStatus};
+use quorate_reconciler::{ConnectionLimit, Driver, Pass, PassError, PassPermit, Platform, Reconciler};
 use quorate_telemetry::{
     health::{Health, PassGuard, Unpublished},
     metrics::Metrics,
@@ -179,8 +179,9 @@ impl Task {
         let changed = queue.notify_of(&self.key);
         let platform = KubernetesPlatform::new(Arc::clone(shared), &self.key, self.uid.clone(), changed);
         let published = platform.published();
-        let mut engine = Engine::new(platform, Policy::kubernetes(), Arc::clone(&self.metrics), published)
-            .sharing(self.connected.clone());
+        let mut reconciler =
+            Reconciler::new(platform, Policy::kubernetes(), Arc::clone(&self.metrics), published)
+                .sharing(self.connected.clone());
         let recorder = EventRecorder::new(events.clone(), self.regarding());
 
         info!("started reconciling cluster");
@@ -194,7 +195,7 @@ impl Task {
             unpublished: None,
             slow_poll_at: None,
         };
-        engine.run(&mut driver).await;
+        reconciler.run(&mut driver).await;
         driver.task.key
     }
 }
@@ -239,8 +240,8 @@ impl Driver<KubernetesPlatform> for TaskDriver {
     /// The objects of a cluster change in bursts.
     const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
-    async fn begin(&mut self, engine: &Engine<KubernetesPlatform>) -> PassPermit<Self::Guard> {
-        let slow_poll = self.admit_slow_poll(engine.platform()).await;
+    async fn begin(&mut self, reconciler: &Reconciler<KubernetesPlatform>) -> PassPermit<Self::Guard> {
+        let slow_poll = self.admit_slow_poll(reconciler.platform()).await;
 
         let Task { controller, slots, metrics, key, .. } = &self.task;
         if let Some(remaining) = controller.shared.writer.terminating.backoff(&key.namespace) {
@@ -250,7 +251,7 @@ impl Driver<KubernetesPlatform> for TaskDriver {
         let _waiting = metrics.operator().waiting(NAME);
         let slot = slots.acquire().await;
 
-        self.before = engine.status().cloned().map(Box::new);
+        self.before = reconciler.status().cloned().map(Box::new);
         self.began_at = Instant::now();
         self.is_published = true;
         PassPermit::Run((slot, slow_poll, controller.health.pass(key.to_string())))

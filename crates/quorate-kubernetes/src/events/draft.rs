@@ -4,7 +4,6 @@
 //! Events report significant steps, failed steps and notable condition changes. Progress is reported only in
 //! the status.
 
-use quorate_engine::Outcome;
 use quorate_plan::{
     Decision, OperationKind, Step,
     auth::AuthChange,
@@ -17,6 +16,7 @@ use quorate_plan::{
         Reason,
     },
 };
+use quorate_reconciler::Outcome;
 
 /// The conditions whose changes produce Events.
 const CONDITIONS: [ConditionType; 15] = [

@@ -19,8 +19,8 @@ pub use self::{
     draft::{EventDraft, Kind},
     sender::{Sender, channel},
 };
-use quorate_engine::Outcome;
 use quorate_plan::{Decision, status::ClusterStatus};
+use quorate_reconciler::Outcome;
 
 /// Records the Events of one EtcdCluster.
 #[derive(Debug)]

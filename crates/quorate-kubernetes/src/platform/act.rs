@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, error::Error, sync::Arc};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::{EtcdCluster, EtcdMember, EtcdMemberSpec, Storage};
-use quorate_engine::{Observed, Platform};
 use quorate_etcd::{IdleStream, MemberClient};
 use quorate_member::guard::protocol::Phase;
 use quorate_plan::{
@@ -13,6 +12,7 @@ use quorate_plan::{
     ProblemKind, Side, SpecProblem, Step, TrialError, World, auth::AuthStore, join::Join,
     restore::Withdrawal, security, status::ClusterStatus, transport::CaId, version::Minor,
 };
+use quorate_reconciler::{Observed, Platform};
 use serde_json::{Value, json};
 
 use super::{

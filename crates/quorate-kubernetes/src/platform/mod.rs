@@ -1,4 +1,4 @@
-//! The Kubernetes implementation of the reconciler's [`Platform`](quorate_engine::Platform).
+//! The Kubernetes implementation of the reconciler's [`Platform`](quorate_reconciler::Platform).
 
 pub(crate) mod act;
 mod backup_credentials;

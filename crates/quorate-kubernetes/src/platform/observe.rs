@@ -9,10 +9,10 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
-use quorate_engine::Observed;
 use quorate_plan::{
     Desired, MemberName, PeerDomain, PlatformKind, ProblemKind, Record, Scheme, backups::Backups, hosts::Host,
 };
+use quorate_reconciler::Observed;
 
 use super::{
     cluster::KubernetesPlatform, formed::formed, observe_member::ObservedMember, parsed::ParsedCluster,

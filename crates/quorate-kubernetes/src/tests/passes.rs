@@ -2,8 +2,8 @@
 
 use axum::http::{Request, Response};
 use kube::client::Body;
-use quorate_engine::{Engine, Platform};
 use quorate_plan::{Blocker, ClusterId, MemberName, Policy, restore::Withdrawal};
+use quorate_reconciler::{Platform, Reconciler};
 
 use super::*;
 use crate::{cache::cached::PvcView, labels};
@@ -155,9 +155,9 @@ async fn a_decision_is_written_once() {
     let (api, platform) = Api::start(Some(REQUEST), &[]).await;
     api.edit(&json!({ "spec": { "paused": true } }));
     api.deliver();
-    let mut engine = Engine::new(platform, Policy::kubernetes(), Arc::default(), None);
+    let mut reconciler = Reconciler::new(platform, Policy::kubernetes(), Arc::default(), None);
     for _ in 0..3 {
-        engine.pass().await.unwrap();
+        reconciler.pass().await.unwrap();
     }
 
     assert_eq!(api.take_writes(""), ["PATCH etcdclusters/demo/status"]);
@@ -175,10 +175,10 @@ async fn the_status_reports_how_a_request_ended() {
     ] {
         let (api, platform) = Api::start(Some(REQUEST), &[]).await;
         api.edit(&json!({ "spec": { "paused": true } }));
-        let mut engine = Engine::new(platform, Policy::default(), Arc::default(), None);
+        let mut reconciler = Reconciler::new(platform, Policy::default(), Arc::default(), None);
         for expected in ["InProgress", phase, phase] {
             api.deliver();
-            engine.pass().await.unwrap();
+            reconciler.pass().await.unwrap();
             assert_eq!(api.cluster.lock()["status"]["restore"]["phase"], expected);
             api.request(None);
             api.edit(&json!({ "metadata": { "annotations": annotations } }));

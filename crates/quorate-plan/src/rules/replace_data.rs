@@ -170,7 +170,7 @@ fn waiting(world: &World, member: &Member, now: Timestamp) -> Decision {
     )
 }
 
-/// Discards the previous members. Their data is kept (see `Platform::discard` in `quorate-engine`). Members with
+/// Discards the previous members. Their data is kept (see `Platform::discard` in `quorate-reconciler`). Members with
 /// data go first: after a crash, the survivors alone could look like a complete cluster.
 fn discard_previous(previous: &[Member], reason: String) -> Decision {
     let mut members: Vec<_> = previous.iter().collect();

@@ -50,7 +50,7 @@ fn the_source_members_keep_a_quorum_until_the_migration_is_finished() {
         ("the first", joined(3, 0, Joining, None), "Reserve 4"),
         ("an old one is away", source_member_down(joined(3, 1, Joining, None), 2), "wait"),
         ("one less than they are", joined(3, 2, Joining, None), "settled"),
-        ("an old one was removed by hand", joined(4, 3, Joining, None).unlisted(2), "Drain 7"),
+        ("an old one was removed manually", joined(4, 3, Joining, None).unlisted(2), "Drain 7"),
         ("a single one is no quorum anyway", joined(1, 2, Joining, None), "Reserve 4"),
         ("all come before any goes", joined(3, 2, Joining, Some(Finish)), "Reserve 6"),
         ("and all serve", joined(3, 3, Joining, Some(Finish)).change(6, unready), "wait"),

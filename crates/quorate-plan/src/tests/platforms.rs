@@ -117,7 +117,7 @@ fn the_first_start_waits_until_all_members_are_provisioned() {
             initial_members(&[]).change(2, |member| member.misplaced = Some("spec.storage".into())),
             "Discard 1, Discard 2, Discard 3",
         ),
-        ("made anew once the image was corrected", initial_members(&[]).change(2, outdated), "Renew 2"),
+        ("recreated once the image was corrected", initial_members(&[]).change(2, outdated), "Renew 2"),
     ]);
 }
 

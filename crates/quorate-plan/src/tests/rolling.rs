@@ -434,7 +434,7 @@ fn before_3_7_every_member_takes_a_raft_snapshot_under_3_6() {
         ),
         ("enabled", enabled(none(up())), "wait"),
         ("all have one", lowered(up()), "CancelDowngrade"),
-        ("one was restarted since: anew", none(lowered(up())), "CancelDowngrade"),
+        ("one was restarted since: start over", none(lowered(up())), "CancelDowngrade"),
         (
             "taken back, not followed yet",
             reports(up(), |report| *report = with_cluster_version(report.clone(), V3_5)),

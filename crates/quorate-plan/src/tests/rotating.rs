@@ -63,7 +63,7 @@ fn a_ca_is_rotated_step_by_step() {
             "settled",
         ),
         (
-            "one of the future proves nothing about a wish",
+            "one of the future proves nothing about a request",
             peers().with(|w| {
                 w.desired.rotate = Some(ago(10));
                 w.certificates
@@ -102,7 +102,7 @@ fn a_ca_is_rotated_step_by_step() {
         ("all trust both, clients fetch it", all_trust(with_second_ca(4)), "wait"),
         ("it signs", all_trust(with_second_ca(5)), "UseAuthority"),
         (
-            "one has not been made anew by its platform",
+            "one has not been recreated by its platform",
             all_trust(with_second_ca(5)).change(3, outdated),
             "Drain 3",
         ),
@@ -145,16 +145,12 @@ fn external_cas_are_rolled_out_unless_that_would_partition_the_members() {
             peer.authorities = trusted.iter().map(|item| authority(item, 50)).collect();
         })
     };
-    let signed_anew = |world: &mut World| world.certificates.peer.leaf_certificates[0].issuer = id("9f3c");
+    let reissued = |world: &mut World| world.certificates.peer.leaf_certificates[0].issuer = id("9f3c");
     check([
         ("one was added", external(&["1a2b", "9f3c"]), "Drain 2"),
         ("exchanged, and the certificates in use are of the old one", external(&["9f3c"]), "settled"),
-        ("signed anew before all trust it", external(&["1a2b", "9f3c"]).with(signed_anew), "settled"),
-        (
-            "signed anew after all trust it",
-            all_trust(external(&["1a2b", "9f3c"])).with(signed_anew),
-            "settled",
-        ),
+        ("reissued before all trust it", external(&["1a2b", "9f3c"]).with(reissued), "settled"),
+        ("reissued after all trust it", all_trust(external(&["1a2b", "9f3c"])).with(reissued), "settled"),
     ]);
 }
 

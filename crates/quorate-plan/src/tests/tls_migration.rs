@@ -31,7 +31,7 @@ fn enabling_tls_takes_three_rolling_updates() {
         ("all listen in both ways", both(), "UpdatePeerUrl 1"),
         ("the list was read back", both().https([1]), "UpdatePeerUrl 2"),
         ("one is not healthy", both().https([1]).change(3, |member| member.report = None), "wait"),
-        ("its platform has not made it anew", both().change(3, outdated), "Drain 3"),
+        ("its platform has not recreated it", both().change(3, outdated), "Drain 3"),
         ("all URLs are https", both().https(1..=3), "Drain 2"),
         ("the next", both().https(1..=3).one(2, Tls), "Drain 3"),
         ("done", cluster(3, 3).secured(), "settled"),

@@ -116,7 +116,7 @@ impl Model {
                 *self.members[index].leaf.get_mut(side) = Some(leaf);
                 self.record_expiry(index);
                 if stored != StoredCertificate::Missing {
-                    self.coverage.hit("certificate made anew");
+                    self.coverage.hit("certificate reissued");
                 }
             }
         }

@@ -252,7 +252,7 @@ impl Model {
         if member.started && !member.has_data {
             if guard {
                 member.exit(now, "its data directory is empty, so it is not started");
-                self.coverage.hit("start: refused, folder emptied");
+                self.coverage.hit("start: refused, directory emptied");
                 return Err("its data directory is empty");
             }
             member.amnesia = true;

@@ -22,7 +22,7 @@ const INVARIANTS: &[(&str, &str)] = &[
     ),
     ("acknowledged write lost", "an elected leader has every entry that a quorum ever acknowledged"),
     (
-        "no start on an emptied folder",
+        "no start on an emptied directory",
         "a member that has been started never starts on an empty data directory",
     ),
     (

@@ -164,7 +164,7 @@ impl Model {
             name: String::new(),
             learner: true,
         });
-        self.coverage.hit("fault: learner added by hand");
+        self.coverage.hit("fault: learner added manually");
         self.trace_event(|| "fault: a learner is added manually".into());
     }
 

@@ -124,7 +124,7 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
                 .members
                 .iter()
                 .any(|member| member.name == *name && member.data == Data::known(true, false));
-            require(!emptied, "no start on an emptied folder", all)
+            require(!emptied, "no start on an emptied directory", all)
         }
         Step::AddLearner { .. } => {
             require(list.iter().all(|member| !member.learner), "one learner", all)?;

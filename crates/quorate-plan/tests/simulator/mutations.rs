@@ -27,7 +27,7 @@ mutations! {
     /// Every voter looks healthy.
     GateOff: "the rest is a quorum", 4;
     /// Data looks present, and is not checked before etcd starts.
-    GuardOff: "no start on an emptied folder", 1;
+    GuardOff: "no start on an emptied directory", 1;
     /// Like `GuardOff`, but detected only by its effect on the data.
     GuardOffUnseen: "acknowledged write lost", 10;
     /// Learners get the state `new`.

@@ -14,9 +14,9 @@ use quorate_backup::{
     schedule::due::is_downgrading,
     store::{Store, environment},
 };
-use quorate_engine::{Clients, observe_world};
 use quorate_etcd::{MemberClient, http::Http};
 use quorate_plan::{Member, Policy, backups::StoreCheck};
+use quorate_reconciler::{Clients, observe_world};
 use tokio::time::timeout;
 
 pub use self::secrets::BackupAccess;

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use quorate_api::BackupStore;
 use quorate_backup::{ClusterCredentials, Protection};
-use quorate_engine::Observed;
 use quorate_plan::{Member, Sides};
+use quorate_reconciler::Observed;
 
 use super::{ChangeRequest, admin::Admin, stored_state::Replica};
 use crate::{

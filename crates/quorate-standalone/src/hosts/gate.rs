@@ -5,9 +5,9 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use quorate_engine::{Clients, Observed, observe_world};
 use quorate_etcd::OperatorCredentials;
 use quorate_plan::{MemberName, Policy, World, may_take_down};
+use quorate_reconciler::{Clients, Observed, observe_world};
 
 use super::{
     changes::misses_new_address,

@@ -7,7 +7,7 @@
 //!
 //! ```text
 //! admin ── ssh ──► installs only the binaries and the agent CA
-//!   │ request (Wish)
+//!   │ request (Change)
 //!   ▼
 //! the agent that holds /quorate/leader ──► cluster state in /quorate/register
 //!   │ Order, with the cluster state

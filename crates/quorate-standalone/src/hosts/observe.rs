@@ -6,7 +6,6 @@ use std::{
 };
 
 use jiff::{SignedDuration, Timestamp};
-use quorate_engine::Observed;
 use quorate_etcd::{Credentials, OperatorCredentials, OperatorIdentity};
 use quorate_plan::{
     Blocker, Contents, Data, Desired, Draining, Drift, DriftCause, EtcdVersion, Member, PlatformKind, Policy,
@@ -18,6 +17,7 @@ use quorate_plan::{
     status::OptionalPart,
     transport::CaId,
 };
+use quorate_reconciler::Observed;
 
 use super::{
     client::{CallError, ReportResult},

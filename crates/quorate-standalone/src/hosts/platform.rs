@@ -14,7 +14,6 @@ use std::{
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use quorate_backup::backlog::BacklogMeter;
-use quorate_engine::{Observed, Platform};
 use quorate_etcd::OperatorCredentials;
 use quorate_pki::Password;
 use quorate_pki::{CaSet, Entries};
@@ -30,6 +29,7 @@ use quorate_plan::{
     transport::CaId,
     version::Minor,
 };
+use quorate_reconciler::{Observed, Platform};
 use tokio::{sync::Notify, time::Instant};
 
 use super::{

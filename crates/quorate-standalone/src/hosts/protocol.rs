@@ -115,7 +115,7 @@ impl From<SettingsChange> for ChangeRequest {
 }
 
 /// Completes the spec in a [`Request::Change`] with the [`Added`] fields of the `accepted` spec.
-pub(super) fn complete_wish(mut change: ChangeRequest, accepted: &EtcdClusterSpec) -> ChangeRequest {
+pub(super) fn complete_change(mut change: ChangeRequest, accepted: &EtcdClusterSpec) -> ChangeRequest {
     if let ChangeRequest::Apply(Some(spec), _) = &mut change {
         Added::split_off(&mut accepted.clone()).merge_into(spec);
     }

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use quorate_backup::{ClusterCredentials, Protection};
-use quorate_engine::Observed;
 use quorate_pki::Password;
 use quorate_plan::{Member, Side, Sides};
+use quorate_reconciler::Observed;
 use quorate_util::files;
 
 use super::{LocalPlatform, manifest};

@@ -8,12 +8,12 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_api::Tls;
-use quorate_engine::{Driver, Engine, Pass, PassError, PassPermit};
 use quorate_plan::{
     self as plan, Decision, Policy, Scheme, WaitingOn,
     auth::ADMIN,
     status::{ClusterStatus, ConditionType},
 };
+use quorate_reconciler::{Driver, Pass, PassError, PassPermit, Reconciler};
 use quorate_telemetry::{
     health::{Health, PassGuard, Stage},
     logs::SUMMARY,
@@ -73,8 +73,8 @@ pub async fn run(
     let recording = Arc::clone(&platform.recording);
     let check = Arc::clone(&platform.check);
     let published = files::read_yaml(&dir.status()).ok().flatten();
-    let mut engine = Engine::new(platform, test_timers::apply(Policy::default()), metrics, published);
-    let backups = Backups::new(&dir, &dir, &recording, &check, engine.platform().backlog.clone());
+    let mut reconciler = Reconciler::new(platform, test_timers::apply(Policy::default()), metrics, published);
+    let backups = Backups::new(&dir, &dir, &recording, &check, reconciler.platform().backlog.clone());
     let (backup_generation, generation) = watch::channel(policy::Settled::default());
 
     let members = async {
@@ -88,7 +88,7 @@ pub async fn run(
             show,
         };
         tokio::select! {
-            () = engine.run(&mut driver) => {}
+            () = reconciler.run(&mut driver) => {}
             () = stop => {}
         }
 
@@ -97,24 +97,24 @@ pub async fn run(
         // the members that this process knows.
         if let Err(error) = driver.lock.keep(&dir) {
             drop(driver);
-            engine.platform().members.stop_known().await?;
+            reconciler.platform().members.stop_known().await?;
             return Err(DaemonError::Lock(error));
         }
 
         backups.close().await;
         info!(target: SUMMARY, "stopping the members, the leader last");
-        Ok(engine.platform().members.stop_all().await?)
+        Ok(reconciler.platform().members.stop_all().await?)
     };
     tokio::join!(Box::pin(members), Box::pin(backups.follow(generation))).0?;
 
-    Ok(publish_stopped(engine).await?)
+    Ok(publish_stopped(reconciler).await?)
 }
 
-async fn publish_stopped(mut engine: Engine<LocalPlatform>) -> Result<(), SupervisorError> {
-    files::remove(&engine.platform().dir().down_request())?;
-    files::remove(&engine.platform().dir().heartbeat())?;
+async fn publish_stopped(mut reconciler: Reconciler<LocalPlatform>) -> Result<(), SupervisorError> {
+    files::remove(&reconciler.platform().dir().down_request())?;
+    files::remove(&reconciler.platform().dir().heartbeat())?;
 
-    let (mut world, generation) = engine.observe().await?;
+    let (mut world, generation) = reconciler.observe().await?;
     for member in &mut world.members {
         member.blocker.get_or_insert(plan::Blocker::Stopped);
     }
@@ -125,8 +125,8 @@ async fn publish_stopped(mut engine: Engine<LocalPlatform>) -> Result<(), Superv
         reason: "`quorate up` was stopped".into(),
         requeue_after: RETRY_INTERVAL,
     };
-    let status = plan::status::describe(&world, &stopped, generation, engine.status(), Timestamp::now());
-    engine.publish(status).await
+    let status = plan::status::describe(&world, &stopped, generation, reconciler.status(), Timestamp::now());
+    reconciler.publish(status).await
 }
 
 struct LocalDriver<'d> {
@@ -166,8 +166,8 @@ impl LocalDriver<'_> {
 impl Driver<LocalPlatform> for LocalDriver<'_> {
     type Guard = PassGuard;
 
-    async fn begin(&mut self, engine: &Engine<LocalPlatform>) -> PassPermit<PassGuard> {
-        match self.lock.keep(engine.platform().dir()) {
+    async fn begin(&mut self, reconciler: &Reconciler<LocalPlatform>) -> PassPermit<PassGuard> {
+        match self.lock.keep(reconciler.platform().dir()) {
             Ok(()) => PassPermit::Run(self.health.pass("the cluster")),
             Err(LockError::Held { .. }) => PassPermit::Stop,
             // Keep the members running: their open files are the only remaining copy of the data.

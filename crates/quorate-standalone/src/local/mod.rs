@@ -30,7 +30,6 @@ use std::{
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use quorate_backup::backlog::BacklogMeter;
-use quorate_engine::{Observed, Platform};
 use quorate_pki::{CaSet, Password, create_authority};
 use quorate_plan::{
     Admission, Change, ClusterId, Member, MemberName, PlatformKind, Policy, Record, Side, SpecProblem, Step,
@@ -43,6 +42,7 @@ use quorate_plan::{
     transport::{CaId, Listen},
     version::Minor,
 };
+use quorate_reconciler::{Observed, Platform};
 use quorate_util::files::{FileError, read_yaml, write_private_yaml, write_yaml};
 
 use self::manifest::{Accepted, ParseCache};

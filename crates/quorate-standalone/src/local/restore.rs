@@ -20,7 +20,6 @@ use quorate_backup::{
     ClientAccess, ClusterCredentials, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, raft_index,
     timeline::{Lineage, Provenance},
 };
-use quorate_engine::{Clients, Engine, Platform, StepError, observe_world};
 use quorate_plan::{
     Admission, ClusterState, ConfigurationRecord, MemberName, Peer, Policy, Record, Side, Sides, Step,
     TrialError, World,
@@ -29,6 +28,7 @@ use quorate_plan::{
     seed::Seed,
     server_only,
 };
+use quorate_reconciler::{Clients, Platform, Reconciler, StepError, observe_world};
 use quorate_util::files::{self, FileError};
 
 use super::{
@@ -116,11 +116,11 @@ pub(crate) async fn load(
     }
 
     let platform = LocalPlatform::new(fresh, binaries, first_port);
-    let mut engine = Engine::new(platform, Policy::default(), Arc::default(), None);
-    let name = reserve_seed(&mut engine, seed).await?;
-    engine.platform().record_configurations(&seed.configurations).await?;
+    let mut reconciler = Reconciler::new(platform, Policy::default(), Arc::default(), None);
+    let name = reserve_seed(&mut reconciler, seed).await?;
+    reconciler.platform().record_configurations(&seed.configurations).await?;
 
-    let (path, peer_url) = engine.platform().place(&name)?;
+    let (path, peer_url) = reconciler.platform().place(&name)?;
     let token = format!("{}-{name}", record.uid);
     let target = quorate_backup::Seed { name: &name, peer_url: &peer_url, token: &token, dir: &path };
     let highest_revision = highest_revision.max(record.restored.as_ref().map(|restored| restored.revision));
@@ -134,7 +134,7 @@ pub(crate) async fn load(
     restored.notes.extend(Lineage::replacing(record.record.cluster_id));
 
     let lineage = Provenance::for_restore(parent, record.record.cluster_id);
-    engine.platform().record_seed(&name, &token, &restored, lineage, record)?;
+    reconciler.platform().record_seed(&name, &token, &restored, lineage, record)?;
     Ok((work, restored))
 }
 
@@ -314,9 +314,12 @@ pub(super) fn replaced_exposed_members(dir: &ClusterDir) -> Option<bool> {
 }
 
 /// Reserves the first member. The planner gives it its name and its CAs, as for a new cluster.
-async fn reserve_seed(engine: &mut Engine<LocalPlatform>, seed: &Seed) -> Result<MemberName, LoadError> {
+async fn reserve_seed(
+    reconciler: &mut Reconciler<LocalPlatform>,
+    seed: &Seed,
+) -> Result<MemberName, LoadError> {
     loop {
-        let (world, _) = engine.observe().await?;
+        let (world, _) = reconciler.observe().await?;
         let decision = quorate_plan::decide(&world, Timestamp::now());
         if decision.steps().is_empty() {
             return Err(LoadError::Blocked(decision.reason().to_owned()));
@@ -325,10 +328,10 @@ async fn reserve_seed(engine: &mut Engine<LocalPlatform>, seed: &Seed) -> Result
         for step in decision.steps() {
             if let Step::Reserve { name, serial, config, .. } = step {
                 let config = seed.config_with(config.transport.clone());
-                engine.platform().reserve(name, *serial, &config, None).await?;
+                reconciler.platform().reserve(name, *serial, &config, None).await?;
                 return Ok(name.clone());
             }
-            engine.execute(&world, step).await?;
+            reconciler.execute(&world, step).await?;
         }
     }
 }

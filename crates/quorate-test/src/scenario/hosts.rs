@@ -78,7 +78,7 @@ impl Platform for Hosts {
         runtime().block_on(async {
             let admin = Admin::open(HostDir::at(&self.dir())?).ok()?;
             let survey = admin.survey().await.ok()?;
-            survey.engine.ok().map(|(_, status)| status)
+            survey.leader.ok().map(|(_, status)| status)
         })
     }
 

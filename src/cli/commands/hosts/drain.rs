@@ -42,7 +42,7 @@ pub(super) async fn drain(
     admin.drain(&state, host).await?;
 
     until_observed(admin, *timeout, async |survey| {
-        let handed_over = survey.engine.as_ref().is_ok_and(|(leader, _)| leader.name != *name);
+        let handed_over = survey.leader.as_ref().is_ok_and(|(leader, _)| leader.name != *name);
         handed_over && admin.has_stopped(host).await
     })
     .await?;

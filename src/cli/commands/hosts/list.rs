@@ -55,7 +55,7 @@ pub(super) async fn run(admin: &Admin, output: Format) -> Result<(), CommandErro
     let survey = admin.survey().await?;
     let stored_state = &survey.replica.state;
     let (observed, status) = tokio::try_join!(admin.probe(&survey.replica), admin.status(&survey))?;
-    if let Err(error) = &survey.engine {
+    if let Err(error) = &survey.leader {
         exit::warn(error);
     }
 
@@ -78,9 +78,9 @@ pub(super) async fn run(admin: &Admin, output: Format) -> Result<(), CommandErro
             zone: host.spec.zone.clone(),
             member: stored_state.member_on(host).map(|member| member.name.0.clone()),
             leading: survey
-                .engine
+                .leader
                 .as_ref()
-                .is_ok_and(|(engine, _)| engine.name == observed_host.name),
+                .is_ok_and(|(leader, _)| leader.name == observed_host.name),
             state,
             message,
         };

@@ -48,8 +48,8 @@ pub(super) async fn run(admin: &Admin, args: &RotatePasswordArgs) -> Result<(), 
     ))
 }
 
-fn is_rotated(Survey { replica, engine }: &Survey, generation: i64) -> bool {
-    let Ok((_, status)) = engine else {
+fn is_rotated(Survey { replica, leader }: &Survey, generation: i64) -> bool {
+    let Ok((_, status)) = leader else {
         return false;
     };
 

@@ -279,7 +279,7 @@ pub(crate) async fn restore_with_manifest(
     if inspected.installation.has_cluster() {
         // A script that creates a cluster from a backup must not replace live data when it runs again.
         let survey = inspected.installation.admin.await_leader(ELECTION_TIME).await;
-        let is_leaderless = survey.is_ok_and(|survey| survey.engine.is_err());
+        let is_leaderless = survey.is_ok_and(|survey| survey.leader.is_err());
         if !is_leaderless {
             return Err(refused(
                 "cannot create a cluster: these hosts already have one; to restore its data, run the command without \

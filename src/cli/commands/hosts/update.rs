@@ -84,7 +84,7 @@ pub(super) async fn update(
     let awaits_election = update.begin(&binaries).await?;
     let deadline = Deadline::after(args.timeout);
     if awaits_election {
-        until_or_rejected(admin, args.timeout, |survey| survey.engine.is_ok()).await?;
+        until_or_rejected(admin, args.timeout, |survey| survey.leader.is_ok()).await?;
     }
 
     update.finish().await?;

@@ -10,9 +10,9 @@ use std::{
 
 use quorate_api::BackupPolicy;
 use quorate_backup::EtcdBinaries;
-use quorate_engine::{Clients, observe_world};
 use quorate_etcd::{MemberClient, http::Http};
 use quorate_plan::{Policy, configuration::options_in_effect, maintenance::quota};
+use quorate_reconciler::{Clients, observe_world};
 use quorate_standalone::{
     access::{ClusterAccess, check_clock},
     restorer,

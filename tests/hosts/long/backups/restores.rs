@@ -60,11 +60,11 @@ fn an_encrypted_backup_restores_the_cas_and_the_login() {
         format!("backup: {{store: {{url: {own}}}, schedule: 0 0 29 2 *, continuous: true, {encryption}}}");
     hosts.up(&format!("size: 3, auth: {{mode: Enabled}}, {backup}"), 3);
     hosts.wait("the leading agent records changes", |status| status.is("Recording") && status.is("BackedUp"));
-    let engine = hosts.leading_agent();
+    let leading = hosts.leading_agent();
     hosts.etcdctl(&["put", "key", SECRET]);
     assert!(hosts.succeed(&["backup", "--to", &store]).contains("verified  yes"));
-    hosts.wait_on(engine, &format!("grep -r age-encryption.org {own}/_/demo/*/log"));
-    hosts.sh(engine, &format!("ls {own}/_/demo/*/*/snapshot.db.age && ! grep -r {SECRET} {own}"));
+    hosts.wait_on(leading, &format!("grep -r age-encryption.org {own}/_/demo/*/log"));
+    hosts.sh(leading, &format!("ls {own}/_/demo/*/*/snapshot.db.age && ! grep -r {SECRET} {own}"));
     let verify = ["backup", "verify", "--from", &store, "--etcd", &etcds()];
     assert_refused(&hosts.command(&verify), 3, "a private key is missing or wrong");
     hosts.succeed(&[&verify[..], &["--identity", &key.file]].concat());
@@ -114,28 +114,28 @@ fn the_writes_just_before_a_shutdown_are_restored() {
     hosts.wait("the store has been checked", |status| {
         status.is("Recording") && status.backup.as_ref().is_some_and(|backup| backup.restorable.is_some())
     });
-    let (engine, former) = (hosts.leading_agent(), hosts.leader_status().unwrap().1.cluster_id.unwrap());
+    let (leading, former) = (hosts.leading_agent(), hosts.leader_status().unwrap().1.cluster_id.unwrap());
     let written = hosts.etcdctl(&["put", "key", "last", "--write-out=json"]);
     let revision = &serde_json::from_str::<serde_json::Value>(&written).unwrap()["header"]["revision"];
     hosts.succeed(&["down", "--yes"]);
     hosts.wait_on(
-        engine,
+        leading,
         &format!("quorate restore --at {revision} 2>&1 </dev/null | grep 'will be REPLACED'"),
     );
-    assert!(hosts.sh(engine, "quorate backup list").contains("restorable"));
+    assert!(hosts.sh(leading, "quorate backup list").contains("restorable"));
     assert!(
         hosts
-            .sh(engine, "quorate restore --yes")
+            .sh(leading, "quorate restore --yes")
             .contains(&format!("replaces  timeline {former}"))
     );
     hosts.wait_healthy();
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]), "last\n");
 
-    let listed = hosts.sh(engine, &format!("quorate backup list | grep 'earlier timeline' | grep {former}"));
+    let listed = hosts.sh(leading, &format!("quorate backup list | grep 'earlier timeline' | grep {former}"));
     let location = listed.split_whitespace().last().unwrap();
     assert!(
         hosts
-            .sh(engine, &format!("quorate backup keep --backup {location}"))
+            .sh(leading, &format!("quorate backup keep --backup {location}"))
             .contains("is kept")
     );
 

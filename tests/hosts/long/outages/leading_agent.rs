@@ -133,8 +133,8 @@ fn clients_delete_all_keys_change_them_and_fill_the_database() {
     ));
     hosts.wait_for_message("NOSPACE");
     // With the alarm raised, etcd grants no lease to the next leading agent.
-    let engine = hosts.leading_agent();
-    ["off", "on"].iter().for_each(|verb| hosts.switch(verb, &[engine]));
+    let leading = hosts.leading_agent();
+    ["off", "on"].iter().for_each(|verb| hosts.switch(verb, &[leading]));
     hosts.wait_for_message("NOSPACE");
     let manifest = hosts.manifest("size: 3, auth: {mode: Enabled}, etcd: {quotaBackendBytes: 167772160}", 3);
     let text = std::fs::read_to_string(&manifest).unwrap() + &quorate_test::users::many(1);

@@ -41,16 +41,16 @@ fn a_host_is_off_for_a_minute_and_another_permanently() {
 #[test]
 fn the_leading_agent_is_disconnected_and_hosts_reboot_together() {
     let hosts = Hosts::start(3);
-    let (members, engine) = (hosts.wait_healthy(), hosts.leading_agent());
+    let (members, leading) = (hosts.wait_healthy(), hosts.leading_agent());
     hosts.begin_load(RATE);
-    hosts.switch("cut", &[engine]);
-    hosts.wait_for_message(&format!("cannot reach the agent on host{engine}"));
+    hosts.switch("cut", &[leading]);
+    hosts.wait_for_message(&format!("cannot reach the agent on host{leading}"));
     hosts.sh(
-        engine,
+        leading,
         "grep -E '(became|stepped down as) the leading agent' /var/log/quorate.log | tail -n 1 \
          | grep -q 'stepped down'",
     );
-    hosts.switch("reconnect", &[engine]);
+    hosts.switch("reconnect", &[leading]);
     assert_eq!(hosts.wait_healthy(), members);
 
     hosts.switch("off", &[1, 2, 3]);

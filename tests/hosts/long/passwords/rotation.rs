@@ -52,8 +52,8 @@ fn a_password_rotation_locks_out_only_a_removed_host() {
     hosts.switch("on", &[4]);
     hosts.wait("the agents have the new CA", |status| status.is("Ready") && status.is("Recording"));
 
-    let engine = hosts.leading_agent();
-    let down = (1..=3).find(|host| *host != engine && *host != hosts.leader()).unwrap();
+    let leading = hosts.leading_agent();
+    let down = (1..=3).find(|host| *host != leading && *host != hosts.leader()).unwrap();
     hosts.switch("off", &[down]);
     hosts.succeed(&["host", "rotate-password", "--timeout=120"]);
     let new = passwords();
@@ -67,7 +67,7 @@ fn a_password_rotation_locks_out_only_a_removed_host() {
     hosts.sh(4, &format!("quorate status | grep BadSignature && ! grep -rl {} /var/lib/quorate", new[0]));
     // The old password is put back into etcd below, which would let this host's agent take the leader key.
     hosts.switch("off", &[4]);
-    hosts.sh(engine, &format!("! grep -e {} -e {} /var/log/quorate.log", old[0], new[0]));
+    hosts.sh(leading, &format!("! grep -e {} -e {} /var/log/quorate.log", old[0], new[0]));
 
     // The recorder continues, and a backup still recognizes its timeline.
     hosts.wait("changes are recorded", |status| status.is("Ready") && status.is("Recording"));
@@ -75,12 +75,12 @@ fn a_password_rotation_locks_out_only_a_removed_host() {
     assert_eq!(fs::read_dir(format!("{store}/_/demo")).unwrap().count(), 1);
 
     // This is the state that a leading agent leaves if it fails before it has set the password in etcd.
-    let engine = hosts.leading_agent();
+    let leading = hosts.leading_agent();
     set_in_etcd(&hosts, &new[0], &old[0]);
-    hosts.switch("off", &[engine]);
-    wait_until("another agent leads", || hosts.leader_status().is_some_and(|(host, _)| host != engine));
+    hosts.switch("off", &[leading]);
+    wait_until("another agent leads", || hosts.leader_status().is_some_and(|(host, _)| host != leading));
     assert_eq!([can_write(&hosts, ADMIN, &old[0]), can_write(&hosts, ADMIN, &new[0])], [false, true]);
-    hosts.switch("on", &[engine]);
+    hosts.switch("on", &[leading]);
 
     let before = hosts.wait("the host is back", |status| status.is("Ready")).cluster_id;
     let timeline = fs::read_dir(format!("{store}/_/demo")).unwrap().next().unwrap().unwrap().path();

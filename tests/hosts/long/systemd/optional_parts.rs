@@ -74,9 +74,9 @@ fn a_backup_share_that_is_down_or_hung_stops_only_the_backups() {
         0,
         "will fail on host3: its file system does not respond",
     );
-    let engine = hosts.leading_agent();
-    hosts.sh(engine, &format!("kill -KILL {}", etcd_pids(&hosts)[engine - 1]));
-    hosts.wait_on(engine, "pgrep -x etcd");
+    let leading = hosts.leading_agent();
+    hosts.sh(leading, &format!("kill -KILL {}", etcd_pids(&hosts)[leading - 1]));
+    hosts.wait_on(leading, "pgrep -x etcd");
     assert_eq!(hosts.wait_healthy(), members);
 
     hosts.succeed(&["host", "uninstall", "-f", &hosts.manifest(WITH_SHARE, 3), "--wipe", "--yes"]);

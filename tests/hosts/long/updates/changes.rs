@@ -14,29 +14,29 @@ fn a_fourth_host_joins_a_member_moves_and_an_address_changes() {
     assert_refused(&wrong, 3, "host host2 already exists at");
     hosts.sh(4, "[ ! -e /var/lib/quorate/agents.pem ]");
     hosts.add(4);
-    let engine = hosts.leading_agent();
-    let moved = hosts.member_on(engine).name;
+    let leading = hosts.leading_agent();
+    let moved = hosts.member_on(leading).name;
     let voters = hosts.watch_voters();
-    hosts.run_and_wait(&["host", "remove", &format!("host{engine}")]);
+    hosts.run_and_wait(&["host", "remove", &format!("host{leading}")]);
     assert_eq!(voters.finish().fewest, 3, "the successor joins first");
     hosts.wait_on(
-        engine,
+        leading,
         &format!("[ -d {MEMBERS}/.removed/{moved} ] && [ ! -e /var/lib/quorate/agents.pem ]"),
     );
-    hosts.add(engine);
+    hosts.add(leading);
     assert_eq!(hosts.succeed(&["host", "list"]).matches("spare").count(), 1);
     finish_planned_load(&hosts, "a member moves");
 
     // Change the address of the leading agent's host, which commands then cannot reach. Forget the spare
     // first, so that the leading agent is on a host with a member.
-    hosts.switch("off", &[engine]);
+    hosts.switch("off", &[leading]);
     assert_refused(&hosts.command(&["down", "--wipe", "--yes"]), 3, "so no member was stopped");
-    hosts.run_and_wait(&["host", "forget", &format!("host{engine}")]);
-    let (members, engine) = (hosts.wait_healthy(), hosts.leading_agent());
-    let (old, new) = (hosts.address(engine), hosts.address(14));
+    hosts.run_and_wait(&["host", "forget", &format!("host{leading}")]);
+    let (members, leading) = (hosts.wait_healthy(), hosts.leading_agent());
+    let (old, new) = (hosts.address(leading), hosts.address(14));
     hosts.begin_load(RATE);
-    hosts.sh(engine, &format!("ip addr del {old}/24 dev eth0; ip addr add {new}/24 dev eth0"));
-    hosts.succeed(&["host", "add", &format!("host{engine}={new}")]);
+    hosts.sh(leading, &format!("ip addr del {old}/24 dev eth0; ip addr add {new}/24 dev eth0"));
+    hosts.succeed(&["host", "add", &format!("host{leading}={new}")]);
     hosts.wait("the member is ready at its new address", |status| {
         status.is("Ready") && status.members.iter().any(|member| member.client_url.contains(&new))
     });

@@ -8,10 +8,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate_engine::StepError;
 use quorate_plan::{
     Decision, Member, Membership, Policy, Side, Step, World, transport::Listen, version::Minor,
 };
+use quorate_reconciler::StepError;
 use quorate_test::{
     etcd::{Binary, binary},
     in_process::{AfterStep, drive, fast_policy, member_dirs, runtime, settled},

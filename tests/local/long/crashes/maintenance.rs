@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::StepError;
 use quorate_plan::{Step, World, version::Minor};
+use quorate_reconciler::StepError;
 use quorate_test::{
     in_process::{AfterStep, drive, fast_policy, runtime, settled},
     load::endpoints,

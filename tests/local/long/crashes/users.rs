@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_plan::{Decision, Policy, version::Minor};
 use quorate_test::{
     etcd::binary,
-    in_process::{engine, fast_policy, runtime},
+    in_process::{fast_policy, reconciler, runtime},
     up::Up,
     users::user,
 };
@@ -23,11 +23,11 @@ fn an_operator_that_crashes_after_each_step_converges_and_then_writes_nothing() 
     runtime().block_on(async {
         let mut steps = Vec::new();
         for _ in 0..20 {
-            let mut engine = engine(&up, fast_policy()).await;
-            engine.ensure().await.unwrap();
-            let (world, _) = engine.observe().await.unwrap();
+            let mut reconciler = reconciler(&up, fast_policy()).await;
+            reconciler.ensure().await.unwrap();
+            let (world, _) = reconciler.observe().await.unwrap();
             if let Some(step) = quorate_plan::decide(&world, jiff::Timestamp::now()).steps().first() {
-                engine.execute(&world, step).await.unwrap();
+                reconciler.execute(&world, step).await.unwrap();
                 steps.push(step.kind());
             }
         }
@@ -35,14 +35,14 @@ fn an_operator_that_crashes_after_each_step_converges_and_then_writes_nothing() 
             steps.join(" "),
             "RoleAdd RoleGrantPermission RoleGrantPermission UserAdd UserGrantRole AuthEnable"
         );
-        let mut engine = engine(
+        let mut reconciler = reconciler(
             &up,
             Policy { comparison_interval: Duration::ZERO, sample_interval: Duration::ZERO, ..fast_policy() },
         )
         .await;
         let mut indices = Vec::new();
         while indices.len() < 10 {
-            let pass = engine.pass().await.unwrap();
+            let pass = reconciler.pass().await.unwrap();
             assert!(pass.outcomes.is_empty());
             let index = pass.status.members.iter().filter_map(|member| member.raft_index).max();
             indices.extend(index.filter(|_| pass.decision == Decision::Settled));

@@ -7,7 +7,7 @@ use quorate_etcd::{Class, Endpoint, MemberClient, http::Http};
 use quorate_plan::{Member, Membership, Policy, Step, World, status::ClusterStatus, version::Minor};
 use quorate_test::{
     etcd::{binary, wait_until},
-    in_process::{AfterStep, drive, engine, fast_policy, member_dirs, runtime, settled},
+    in_process::{AfterStep, drive, fast_policy, member_dirs, reconciler, runtime, settled},
     load::endpoints,
     up::Up,
 };
@@ -78,7 +78,7 @@ fn adding_the_same_learner_twice_is_idempotent() {
         let world = drive(&up, fast_policy(), CHANGE_TIMEOUT, stop, |_, _| false).await;
         let reserved = world.members.iter().find(|member| member.admission.is_none()).unwrap();
         let step = Step::AddLearner { name: reserved.name.clone(), peer_url: reserved.peer_url.clone() };
-        let mut operator = engine(&up, fast_policy()).await;
+        let mut operator = reconciler(&up, fast_policy()).await;
         operator.ensure().await.unwrap();
         let (world, _) = operator.observe().await.unwrap();
         operator

@@ -51,7 +51,7 @@ impl Installation {
     /// Returns an error if no host has a cluster state.
     pub(crate) async fn cluster_state(&self) -> Result<(StoredState, bool)> {
         let survey_error = match self.admin.survey().await {
-            Ok(survey) => return Ok((survey.replica.state, survey.engine.is_ok())),
+            Ok(survey) => return Ok((survey.replica.state, survey.leader.is_ok())),
             Err(error) => error,
         };
 

@@ -32,13 +32,13 @@ pub use self::{
     unmanaged::{adopt, check_successors},
 };
 use quorate_api::manifest::hosts::HostSpec;
-use quorate_engine::Observed;
 use quorate_pki::SecretKey;
 use quorate_plan::{
     self as plan, Decision, MemberName, Policy, Side, WaitingOn, World,
     auth::UserState,
     status::{ClusterStatus, ConditionType, Reason},
 };
+use quorate_reconciler::Observed;
 use quorate_util::files::{self, FileError};
 
 use super::{
@@ -76,7 +76,7 @@ pub struct Survey {
     /// The newest cluster state.
     pub replica: Replica,
     /// The host of the leading agent and the status that it reports, or the reason why no agent leads.
-    pub engine: std::result::Result<(HostSpec, ClusterStatus), String>,
+    pub leader: std::result::Result<(HostSpec, ClusterStatus), String>,
 }
 
 impl Admin {
@@ -156,7 +156,7 @@ impl Admin {
         };
 
         self.remember(&replica)?;
-        Ok(Survey { replica, engine: leader.ok_or_else(|| no_leader_message(errors, election_error)) })
+        Ok(Survey { replica, leader: leader.ok_or_else(|| no_leader_message(errors, election_error)) })
     }
 
     /// Like [`Self::survey`], but retries, for commands that wait anyway. All hosts may be briefly too busy
@@ -255,7 +255,7 @@ impl Admin {
     /// # Errors
     /// Returns an error if the cluster state is invalid.
     pub async fn status(&self, survey: &Survey) -> Result<ClusterStatus> {
-        let reason = match &survey.engine {
+        let reason = match &survey.leader {
             Ok((_, status)) => return Ok(status.clone()),
             Err(reason) => reason,
         };

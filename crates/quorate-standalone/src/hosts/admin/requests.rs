@@ -168,7 +168,7 @@ impl Admin {
         let deadline = Instant::now() + limit;
         loop {
             let survey = self.survey_with_retries().await?;
-            if survey.engine.is_ok() || Instant::now() >= deadline {
+            if survey.leader.is_ok() || Instant::now() >= deadline {
                 return Ok(survey);
             }
             sleep(POLL_INTERVAL).await;
@@ -187,8 +187,8 @@ impl Admin {
     ) -> Result<StoredState> {
         let start = Instant::now();
         loop {
-            let Survey { replica, engine } = self.survey().await?;
-            let response = match (engine, without_leader) {
+            let Survey { replica, leader } = self.survey().await?;
+            let response = match (leader, without_leader) {
                 (Ok((host, _)), _) => self.agents.request(&host, &request).await,
                 (Err(_), Some(edit)) if start.elapsed() >= LEADERLESS_AFTER => {
                     self.distribute(replica, edit).await

@@ -169,7 +169,7 @@ impl<'a> Update<'a> {
             return Ok(false);
         };
         let survey = admin.await_leader(LEADERLESS_AFTER).await?;
-        if survey.engine.is_ok() {
+        if survey.leader.is_ok() {
             return Ok(false);
         }
 
@@ -387,7 +387,7 @@ async fn restore_quorum(
         error.to_string().lines().for_each(report);
     }
 
-    if has_majority_moved && admin.await_leader(ELECTION_TIMEOUT).await?.engine.is_err() {
+    if has_majority_moved && admin.await_leader(ELECTION_TIMEOUT).await?.leader.is_err() {
         return Err(HostsError::Failed(
             "recorded the new addresses, but the members look for each other at the old ones, and etcd needs a \
              quorum to change that: run `quorate recover`, which continues with the newest data of all members, \

@@ -4,8 +4,8 @@ use std::{convert::Infallible, path::PathBuf, rc::Rc, time::Duration};
 
 use quorate_api::BackupStore;
 use quorate_backup::{Protection, store::directory_id};
-use quorate_engine::Observed;
 use quorate_plan::Member;
+use quorate_reconciler::Observed;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},

@@ -14,7 +14,7 @@ use crate::{
     hosts::{
         listen::ListenFile,
         platform::HostsPlatform,
-        protocol::{AgentView, Order, Report, Request, complete_wish},
+        protocol::{AgentView, Order, Report, Request, complete_change},
         stored_state::{Replica, Uncommitted},
     },
     supervisor::requests,
@@ -41,7 +41,7 @@ impl Agent {
             }
             Request::Change(change) => {
                 let leading = leading.ok_or(HostsError::NotLeading)?;
-                let change = complete_wish(change, &leading.replica().state.cluster.spec);
+                let change = complete_change(change, &leading.replica().state.cluster.spec);
                 to_value(leading.request_change(change).await?)
             }
             Request::ChangeSettings(amendment) => {

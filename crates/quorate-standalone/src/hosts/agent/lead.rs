@@ -4,9 +4,9 @@ use std::{
     convert::Infallible, future::poll_fn, ops::ControlFlow, rc::Rc, sync::Arc, task::Poll, time::Duration,
 };
 
-use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, PassPermit};
 use quorate_etcd::OperatorCredentials;
 use quorate_plan::{Policy, join::LEADER, status::ClusterStatus};
+use quorate_reconciler::{ConnectionLimit, Driver, Pass, PassError, PassPermit, Reconciler};
 use quorate_telemetry::metrics::Metrics;
 use tokio::{
     sync::watch,
@@ -280,8 +280,8 @@ impl Agent {
         let connections = ConnectionLimit::new(1);
         connections.settled(true);
         let timers = crate::test_timers::apply(Policy::hosts());
-        let mut engine = Engine::new(platform, timers, metrics, None).sharing(connections);
-        engine.run(&mut LeaderDriver { agent: self, backup_generation }).await;
+        let mut reconciler = Reconciler::new(platform, timers, metrics, None).sharing(connections);
+        reconciler.run(&mut LeaderDriver { agent: self, backup_generation }).await;
 
         // No pass has delivered to this agent the cluster state that ended its leadership.
         if self.replica().is_some() {
@@ -301,8 +301,8 @@ impl<'p> Driver<&'p HostsPlatform> for LeaderDriver<'_> {
     /// Three times the deadline of the slowest order.
     const PASS_TIMEOUT: Duration = Duration::from_secs(90);
 
-    async fn begin(&mut self, engine: &Engine<&'p HostsPlatform>) -> PassPermit<()> {
-        let platform = engine.platform();
+    async fn begin(&mut self, reconciler: &Reconciler<&'p HostsPlatform>) -> PassPermit<()> {
+        let platform = reconciler.platform();
         let may_lead = self.agent.may_lead(&platform.replica().state, platform.elected.is_some());
         if may_lead {
             PassPermit::Run(())

@@ -7,8 +7,8 @@
 use std::{convert::Infallible, rc::Rc, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
-use quorate_engine::{Engine, Platform};
 use quorate_plan::{Blocker, MemberName, Membership, Policy, Process, Step, World};
+use quorate_reconciler::{Platform, Reconciler};
 use quorate_telemetry::last_error::LastError;
 use tracing::{info, warn};
 
@@ -85,8 +85,8 @@ impl Agent {
 }
 
 async fn repair(platform: &HostsPlatform) -> Result<()> {
-    let mut engine = Engine::new(platform, Policy::hosts(), Arc::default(), None);
-    let (world, _) = engine.observe().await?;
+    let mut reconciler = Reconciler::new(platform, Policy::hosts(), Arc::default(), None);
+    let (world, _) = reconciler.observe().await?;
     if !matches!(world.membership, Membership::Unknown { .. }) {
         return Ok(());
     }
@@ -100,7 +100,7 @@ async fn repair(platform: &HostsPlatform) -> Result<()> {
         if let Step::Recreate { name, .. } = step
             && may_recreate(&world, name)
         {
-            engine
+            reconciler
                 .execute(&world, step)
                 .await
                 .map_err(|error| HostsError::Failed(error.to_string()))?;

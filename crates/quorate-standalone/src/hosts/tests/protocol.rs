@@ -5,7 +5,7 @@ use quorate_plan::Contents;
 use super::*;
 use crate::hosts::{
     client::{CallError, parse_report},
-    protocol::{Request, complete_wish},
+    protocol::{Request, complete_change},
 };
 
 #[test]
@@ -62,7 +62,7 @@ fn a_spec_without_the_added_fields_keeps_their_values() {
     let bare = stored_state().cluster.spec;
     let accepted = EtcdClusterSpec { drain_policy: Some("Replace".into()), ..bare.clone() };
 
-    let completed = complete_wish(ChangeRequest::Apply(Some(Box::new(bare)), Vec::new()), &accepted);
+    let completed = complete_change(ChangeRequest::Apply(Some(Box::new(bare)), Vec::new()), &accepted);
     assert!(matches!(completed, ChangeRequest::Apply(Some(spec), _) if *spec == accepted));
 }
 

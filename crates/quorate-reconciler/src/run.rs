@@ -10,7 +10,7 @@ use quorate_telemetry::last_error::LastError;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, error};
 
-use super::{Engine, Pass, Platform};
+use super::{Pass, Platform, Reconciler};
 
 /// The parts of the reconcile loop that depend on the process that runs it.
 pub trait Driver<P: Platform> {
@@ -23,7 +23,7 @@ pub trait Driver<P: Platform> {
     const MIN_INTERVAL: Duration = Duration::ZERO;
 
     /// Waits until the next pass may start.
-    fn begin(&mut self, engine: &Engine<P>) -> impl Future<Output = PassPermit<Self::Guard>>;
+    fn begin(&mut self, reconciler: &Reconciler<P>) -> impl Future<Output = PassPermit<Self::Guard>>;
 
     /// Returns the delay after `failures` consecutive failed passes, or `None` to end the loop without
     /// reporting the error.
@@ -71,7 +71,7 @@ pub(crate) struct Retries {
     last_error: LastError,
 }
 
-impl<P: Platform> Engine<P> {
+impl<P: Platform> Reconciler<P> {
     /// Runs reconcile passes until `driver` ends the loop. A failed pass is logged, published in the status
     /// and retried.
     ///

@@ -6,7 +6,7 @@ use quorate_plan::{
     backlog::Backlog, status::OptionalPart,
 };
 
-use super::{Engine, Platform, maintenance::Maintenance, observe_world, trials::Trials};
+use super::{Platform, Reconciler, maintenance::Maintenance, observe_world, trials::Trials};
 
 /// The observed state, with the metadata that the planner does not need.
 pub(super) struct Observation {
@@ -23,7 +23,7 @@ pub(super) struct Observation {
 /// A decision, with the observation and the time that it is based on.
 type Decided = (Observation, Timestamp, RuleDecision);
 
-impl<P: Platform> Engine<P> {
+impl<P: Platform> Reconciler<P> {
     /// Returns the observed state and the generation of the observed spec.
     ///
     /// # Errors

@@ -1,12 +1,12 @@
-//! The reconciler. [`Engine::pass`] observes a cluster, gets steps from the planner, runs them and publishes
-//! the status.
+//! The reconciler. Each [`Reconciler::pass`] observes a cluster, gets steps from the planner, runs them and
+//! publishes the status.
 //!
 //! A [`Platform`] reports its members, and [`observe_world`] adds the status that each member reports. The reconciler
 //! makes no decisions, and keeps no state that the safety of a step depends on.
 //!
 //! ```
 //! use quorate_api::{EtcdClusterSpec, validate};
-//! use quorate_engine::{Clients, Observed, observe_world};
+//! use quorate_reconciler::{Clients, Observed, observe_world};
 //! use quorate_plan::{PlatformKind, Policy, decide};
 //!
 //! # #[tokio::main(flavor = "current_thread")]
@@ -80,7 +80,7 @@ use self::{
 };
 
 /// The reconciler of one cluster.
-pub struct Engine<P> {
+pub struct Reconciler<P> {
     platform: P,
     policy: Policy,
     metrics: Arc<Metrics>,
@@ -123,7 +123,7 @@ pub struct Outcome {
 /// The result of a reconcile pass.
 #[derive(Debug)]
 pub struct Pass {
-    /// The computed status. [`Engine::publish`] may delay publishing a minor change.
+    /// The computed status. [`Reconciler::publish`] may delay publishing a minor change.
     pub status: ClusterStatus,
     /// The planner's decision.
     pub decision: Decision,
@@ -147,7 +147,7 @@ fn desired_in_effect(world: &World) -> Desired {
     Desired { options: plan::configuration::options_in_effect(world), ..world.desired.clone() }
 }
 
-impl<P: Platform> Engine<P> {
+impl<P: Platform> Reconciler<P> {
     /// Creates a reconciler. `published` is the last published status, if known. It preserves the transition
     /// times of conditions and never affects a decision.
     pub fn new(platform: P, policy: Policy, metrics: Arc<Metrics>, published: Option<ClusterStatus>) -> Self {

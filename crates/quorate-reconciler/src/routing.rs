@@ -6,7 +6,7 @@ use quorate_plan::{
     status::{self, ClusterStatus, Role},
 };
 
-use super::{Engine, Outcome, Platform};
+use super::{Outcome, Platform, Reconciler};
 
 /// Adds the drains that have just begun to the observation, so that this pass already withdraws their members. The next
 /// pass may take longer than the drain. Returns whether there are any.
@@ -22,7 +22,7 @@ pub(super) fn add_drains(world: &mut World, outcomes: &[Outcome], now: Timestamp
     has_drained
 }
 
-impl<P: Platform> Engine<P> {
+impl<P: Platform> Reconciler<P> {
     /// Counts the time for clients to move from when they could learn of the drain.
     pub(super) fn delay_drains(&self, world: &mut World) {
         // A clock that was set back must not extend the wait.

@@ -124,73 +124,78 @@ impl Platform for EmptyPlatform {
 
 #[tokio::test]
 async fn steps_are_not_decided_from_kubelet_readiness_or_earlier_reads() {
-    let mut engine = Engine::new(EmptyPlatform::default(), Policy::default(), Arc::default(), None);
-    let observations = |engine: &Engine<EmptyPlatform>| engine.platform().0.swap(0, Ordering::Relaxed);
-    engine.settled = true;
-    let pass = engine.pass().await.unwrap();
+    let mut reconciler = Reconciler::new(EmptyPlatform::default(), Policy::default(), Arc::default(), None);
+    let observations =
+        |reconciler: &Reconciler<EmptyPlatform>| reconciler.platform().0.swap(0, Ordering::Relaxed);
+    reconciler.settled = true;
+    let pass = reconciler.pass().await.unwrap();
     assert!(!pass.outcomes.is_empty(), "{:?}", pass.decision);
-    assert_eq!(observations(&engine), 2, "once with the kubelet's readiness, and once without");
-    assert!(!engine.platform().1.load(Ordering::Relaxed), "earlier reads were reused");
-    engine.pass().await.unwrap();
-    assert_eq!(observations(&engine), 1, "the cluster is no longer settled");
+    assert_eq!(observations(&reconciler), 2, "once with the kubelet's readiness, and once without");
+    assert!(!reconciler.platform().1.load(Ordering::Relaxed), "earlier reads were reused");
+    reconciler.pass().await.unwrap();
+    assert_eq!(observations(&reconciler), 1, "the cluster is no longer settled");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_delayed_status_is_published_when_it_is_due() {
     let policy = Policy::kubernetes();
-    let mut engine = Engine::new(EmptyPlatform::default(), policy, Arc::default(), None);
-    let first = engine.pass().await.unwrap().status;
-    assert_eq!(engine.until_publishable(&first), None);
+    let mut reconciler = Reconciler::new(EmptyPlatform::default(), policy, Arc::default(), None);
+    let first = reconciler.pass().await.unwrap().status;
+    assert_eq!(reconciler.until_publishable(&first), None);
     let mut grown = first.clone();
     grown.db = "20.00 KiB".into();
     let elapsed = Duration::from_secs(44);
     tokio::time::advance(elapsed).await;
-    engine.publish(grown.clone()).await.unwrap();
-    assert_eq!(engine.published.as_ref(), Some(&first));
-    let delay = engine.until_publishable(&grown).unwrap();
+    reconciler.publish(grown.clone()).await.unwrap();
+    assert_eq!(reconciler.published.as_ref(), Some(&first));
+    let delay = reconciler.until_publishable(&grown).unwrap();
     assert_eq!(elapsed + delay, policy.size_update_interval);
     tokio::time::advance(delay).await;
-    engine.publish(grown.clone()).await.unwrap();
-    assert_eq!(engine.published.as_ref(), Some(&grown));
+    reconciler.publish(grown.clone()).await.unwrap();
+    assert_eq!(reconciler.published.as_ref(), Some(&grown));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_leader_ends_the_wait_early() {
-    let mut engine = Engine::new(EmptyPlatform::default(), Policy::kubernetes(), Arc::default(), None);
-    let pass = engine.pass().await.unwrap();
+    let mut reconciler =
+        Reconciler::new(EmptyPlatform::default(), Policy::kubernetes(), Arc::default(), None);
+    let pass = reconciler.pass().await.unwrap();
     let name = MemberName("demo-x".into());
-    engine.published = Some(ClusterStatus { leader: Some(name.0.clone()), ..pass.status });
+    reconciler.published = Some(ClusterStatus { leader: Some(name.0.clone()), ..pass.status });
     let minute = Duration::from_secs(60);
-    let waited = async |engine: &Engine<EmptyPlatform>| {
+    let waited = async |reconciler: &Reconciler<EmptyPlatform>| {
         let start = Instant::now();
-        engine.wait(minute).await;
+        reconciler.wait(minute).await;
         start.elapsed()
     };
-    engine.settled = true;
-    assert!(waited(&engine).await >= minute, "the leader is not polled without an open connection");
+    reconciler.settled = true;
+    assert!(waited(&reconciler).await >= minute, "the leader is not polled without an open connection");
     // Nothing listens on this port.
     let url = "http://127.0.0.1:1".to_owned();
     let endpoint = Endpoint { client_url: url.clone(), peer_url: url, metrics_url: None };
-    engine
-        .clients
-        .sync_endpoints(&BTreeMap::from([(name, endpoint)]), Credentials::default(), None, None);
-    assert!(waited(&engine).await < minute);
-    engine.settled = false;
-    assert!(waited(&engine).await >= minute, "the leader of an unsettled cluster is not polled");
+    reconciler.clients.sync_endpoints(
+        &BTreeMap::from([(name, endpoint)]),
+        Credentials::default(),
+        None,
+        None,
+    );
+    assert!(waited(&reconciler).await < minute);
+    reconciler.settled = false;
+    assert!(waited(&reconciler).await >= minute, "the leader of an unsettled cluster is not polled");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_decision_is_rate_limited_but_new_losses_are_not() {
     let policy = Policy::kubernetes();
-    let mut engine = Engine::new(EmptyPlatform::default(), policy, Arc::default(), None);
-    let Pass { mut status, decision, .. } = engine.pass().await.unwrap();
+    let mut reconciler = Reconciler::new(EmptyPlatform::default(), policy, Arc::default(), None);
+    let Pass { mut status, decision, .. } = reconciler.pass().await.unwrap();
     assert_eq!(status.decision.take().unwrap().steps[0].step, decision.steps()[0].kind());
-    assert_eq!(engine.until_publishable(&status), Some(policy.message_update_interval));
+    assert_eq!(reconciler.until_publishable(&status), Some(policy.message_update_interval));
     status.losses = Some(Default::default());
-    engine.publish(status.clone()).await.unwrap();
-    assert_eq!(engine.published, Some(status));
+    reconciler.publish(status.clone()).await.unwrap();
+    assert_eq!(reconciler.published, Some(status));
     assert_eq!(
-        engine
+        reconciler
             .pass_failed(&plan::SpecProblem::not_applied("no response".into()), None)
             .losses,
         None
@@ -200,11 +205,12 @@ async fn a_new_decision_is_rate_limited_but_new_losses_are_not() {
 #[tokio::test(start_paused = true)]
 async fn the_metrics_expire_during_a_pass_that_hangs() {
     let metrics = Metrics::default().for_cluster("", "demo");
-    let mut engine = Engine::new(EmptyPlatform::default(), Policy::default(), Arc::clone(&metrics), None);
+    let mut reconciler =
+        Reconciler::new(EmptyPlatform::default(), Policy::default(), Arc::clone(&metrics), None);
     let is_observed = || metrics.render().unwrap().contains("quorate_cluster_has_leader{");
-    engine.pass().await.unwrap();
-    engine.platform().0.store(HANGS, Ordering::Relaxed);
-    let mut pass = std::pin::pin!(engine.pass_with_expiry());
+    reconciler.pass().await.unwrap();
+    reconciler.platform().0.store(HANGS, Ordering::Relaxed);
+    let mut pass = std::pin::pin!(reconciler.pass_with_expiry());
     for (wait, expected) in [(plan::status::MAX_AGE / 2, true), (plan::status::MAX_AGE, false)] {
         assert!(tokio::time::timeout(wait, &mut pass).await.is_err());
         assert_eq!(is_observed(), expected);
@@ -231,10 +237,15 @@ async fn a_step_that_only_needs_a_later_attempt_fails_after_the_limit() {
     ];
 
     for (error, is_deferred) in cases {
-        let mut engine = Engine::new(EmptyPlatform::default(), Policy::default(), Arc::default(), None);
-        assert_eq!(engine.record_failure(&Step::AdvanceLog, &error).is_deferred, is_deferred, "{error:?}");
+        let mut reconciler =
+            Reconciler::new(EmptyPlatform::default(), Policy::default(), Arc::default(), None);
+        assert_eq!(
+            reconciler.record_failure(&Step::AdvanceLog, &error).is_deferred,
+            is_deferred,
+            "{error:?}"
+        );
 
         tokio::time::advance(deferral::LIMIT).await;
-        assert!(!engine.record_failure(&Step::AdvanceLog, &error).is_deferred, "{error:?}");
+        assert!(!reconciler.record_failure(&Step::AdvanceLog, &error).is_deferred, "{error:?}");
     }
 }
