@@ -56,7 +56,7 @@ fn a_backup_share_that_is_down_or_hung_stops_only_the_backups() {
     assert_eq!(hosts.wait_healthy(), members);
     failing("/mnt/share is not mounted");
     hosts.sh(2, "quorate backup 2>&1 | grep '/mnt/share is not mounted'");
-    assert_refused(&hosts.try_up(WITH_SHARE, 3, 180), 0, "will fail on host3: /mnt/share is not mounted");
+    assert_refused(&hosts.try_up(WITH_SHARE, 3, 180), 1, "will fail on host3: /mnt/share is not mounted");
     assert_eq!(on_all(&hosts, "ls -A /mnt/share"), ["", "", ""]);
 
     let agents = || on_all(&hosts, "systemctl show --property MainPID quorate");
@@ -71,7 +71,7 @@ fn a_backup_share_that_is_down_or_hung_stops_only_the_backups() {
     failing("did not respond");
     assert_refused(
         &hosts.try_up(WITH_SHARE, 3, 180),
-        0,
+        1,
         "will fail on host3: its file system does not respond",
     );
     let leading = hosts.leading_agent();
