@@ -98,7 +98,8 @@ pub(super) fn assert_a_refused_uninstall_deletes_nothing() {
     release.helm(&["rollback", "shop", "1"]);
     assert_eq!(uids(), before);
 
-    release.deploy(&[protected]);
+    // Helm's `--wait` fails if an object stops being ready just as the wait ends, and the revocation starts only now.
+    release.helm(&["upgrade", "shop", release.chart.path().to_str().unwrap(), protected]);
     until("a removed user is revoked", || secret(namespace, "shop-etcd-guest-etcd").is_none(), |gone| *gone);
 
     // A GitOps prune runs no hook.
