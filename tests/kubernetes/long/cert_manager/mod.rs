@@ -188,11 +188,12 @@ fn certificates_are_renewed_and_follow_two_renewals_of_the_ca() {
     assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
     drop(manager);
     namespace.kubectl.must(&["delete", "etcd", "demo"], "");
-    eventually("the keys are deleted", || {
-        ["demo-issued", "demo-tls-source"]
-            .iter()
-            .all(|name| secret(&namespace, name).is_none())
-    });
+    eventually("the operator's own key is deleted", || secret(&namespace, "demo-issued").is_none());
+    assert!(secret(&namespace, "demo-tls-source").is_some(), "the trusted CAs stay with the data");
+    namespace
+        .kubectl
+        .must(&["delete", "secret", "--selector=quorate.dev/cluster=demo"], "");
+    assert!(secret(&namespace, "demo-tls-source").is_none());
 }
 
 #[test]
