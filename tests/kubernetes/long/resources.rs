@@ -389,10 +389,13 @@ fn an_edit_that_needs_a_new_pod_stops_no_member_on_a_local_volume_without_room()
 fn a_mistyped_cpu_limit_reaches_one_member() {
     let namespace = cluster("quorate-mistyped", "limits: {cpu: 2}");
     let (leader, pods) = (namespace.leader(), namespace.pod_uids());
+    // The kernel's smallest quota is 10m, which an idle follower does not always reach.
+    let load = namespace.load(20);
     apply(&namespace, "requests: {cpu: 2m}, limits: {cpu: 2m}");
     wait_for_reason(&namespace, ConditionType::SpecApplied, Reason::RolloutStopped, "1 of 3 members updated");
     // The update would go on within this time.
     std::thread::sleep(SECONDS(40));
+    load.abandon();
     let limits = "--output=jsonpath={.items[*].spec.containers[0].resources.limits.cpu}";
     assert_eq!(namespace.kubectl.must(&["get", "pods", limits], "").matches("2m").count(), 1);
     namespace
