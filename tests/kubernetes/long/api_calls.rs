@@ -12,9 +12,10 @@ use quorate_test::{
 };
 
 /// Each member takes six writes: its EtcdMember, Secret, PVC and Pod, the PVC's release and the Pod's readiness gate. The
-/// cluster takes three Secrets, two Services, two PodDisruptionBudgets, two annotations, two Events and five statuses.
+/// cluster takes three Secrets and their release, two Services, two PodDisruptionBudgets, two annotations, two Events and
+/// five statuses.
 #[test]
-fn creating_a_cluster_takes_at_most_34_writes() {
+fn creating_a_cluster_takes_at_most_37_writes() {
     for spec in ["size: 3".to_owned(), format!("size: 3\n{IN_PLAIN_TEXT}")] {
         until_all_gone();
         let namespace = TestNamespace::new("quorate-calls");
@@ -22,7 +23,7 @@ fn creating_a_cluster_takes_at_most_34_writes() {
         namespace.apply_spec("demo", &spec);
         namespace.wait_ready("demo", 3);
         let calls = operator::increases(&before, &operator::calls(&namespace.kubectl));
-        assert!(operator::mutating(&calls) <= 34, "{spec}: {calls:?}");
+        assert!(operator::mutating(&calls) <= 37, "{spec}: {calls:?}");
     }
 }
 
