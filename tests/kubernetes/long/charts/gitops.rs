@@ -179,7 +179,7 @@ fn a_helm_release_survives_a_retry_and_a_late_secret_and_rolls_a_rejected_edit_b
     let flux = Flux::start(&namespace);
     let mut release = from_guide(&namespace, "kind: HelmRelease");
     release["spec"]["values"]["spec"]["podTemplate"] = pod_template(None);
-    release["spec"]["values"]["spec"]["auth"] = json!({"mode": "Enabled"});
+    release["spec"]["values"]["spec"]["auth"] = json!({"mode": "Disabled"});
 
     // The first installation times out, because a user is not ready without its password.
     flux.apply(&with(&release, |release| {
