@@ -159,8 +159,9 @@ pub struct EtcdClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub services: Option<Services>,
 
-    /// Controls what happens to the members' PVCs when the EtcdCluster is deleted. Retain keeps the PVCs, and
-    /// Delete deletes them with their data. Defaults to Retain. Kubernetes only.
+    /// Controls what happens to the members' PVCs, and to the Secrets with the CAs and the administrator's
+    /// credentials, when the EtcdCluster is deleted. Retain keeps them, and Delete deletes them, including the
+    /// data. Defaults to Retain. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::DELETION_POLICIES))]

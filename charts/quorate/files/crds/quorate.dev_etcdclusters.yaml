@@ -565,9 +565,10 @@ spec:
                   rule: "!has(self.join) || !has(self.from) && !(has(self.adopt) && self.adopt)"
               deletionPolicy:
                 description: >-
-                  Controls what happens to the members' PVCs when the EtcdCluster is deleted.
-                  Retain keeps the PVCs, and Delete deletes them with their data. Defaults to Retain.
-                  Kubernetes only.
+                  Controls what happens to the members' PVCs, and to the Secrets with the CAs and
+                  the administrator's credentials, when the EtcdCluster is deleted. Retain keeps
+                  them, and Delete deletes them, including the data. Defaults to Retain. Kubernetes
+                  only.
                 maxLength: 16
                 nullable: true
                 type: string
