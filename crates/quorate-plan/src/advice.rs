@@ -17,7 +17,7 @@ const INFRASTRUCTURE_GRACE_PERIOD: Duration = Duration::from_secs(600);
 
 /// What an administrator can do about a wait.
 enum Remedy<'a> {
-    /// Bring a silent machine back or give it up, as the platform's message describes.
+    /// Bring an unreachable machine back or give it up, as the platform's message describes.
     Machine(&'a str),
     /// Replace a member that stays out of service.
     Replace(&'a Member),
@@ -25,8 +25,8 @@ enum Remedy<'a> {
     Fix(&'a Member),
 }
 
-/// Adds the remedy to the reason of a wait. Whatever a rule is waiting for, a silent machine or a member that stays
-/// out of service holds it up.
+/// Adds the remedy to the reason of a wait. Whatever a rule is waiting for, an unreachable machine or a member that
+/// stays out of service holds it up.
 pub(crate) fn add(world: &World, view: Option<&View<'_>>, decision: &mut Decision) {
     let Decision::Wait { on, reason, .. } = decision else {
         return;
@@ -54,7 +54,7 @@ pub(crate) fn add(world: &World, view: Option<&View<'_>>, decision: &mut Decisio
         None => None,
     };
 
-    // A rule that waits for a silent machine has quoted the same message.
+    // A rule that waits for an unreachable machine has quoted the same message.
     if let Some(advice) = advice
         && !reason.contains(&advice)
     {

@@ -1,4 +1,4 @@
-//! What is known about a member's process. The last report from a silent machine proves nothing.
+//! What is known about a member's process. The last report from an unreachable machine proves nothing.
 
 use crate::{
     hosts::Host,
@@ -76,7 +76,7 @@ impl World {
     }
 
     /// Like [`Self::silence`], but only for a Kubernetes node. A node is not ready only after a grace period, and
-    /// may stop its Pods when it returns. An agent is silent after a single missed response, and stops nothing.
+    /// may stop its Pods when it returns. An agent is unreachable after a single missed response, and stops nothing.
     pub(crate) fn lost_node(&self, member: &Member) -> Option<&str> {
         if self.assigns_hosts() {
             return None;

@@ -10,7 +10,7 @@ pub enum ProbeError {
     /// etcd is running and responded that it has no leader.
     NoLeader,
     /// The member did not respond. Holds the error message.
-    Unheard(String),
+    Unresponsive(String),
 }
 
 /// etcd authentication is enabled, and the operator does not have the `root` role.

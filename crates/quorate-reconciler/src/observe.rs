@@ -302,18 +302,18 @@ async fn query_members(
     });
     let responses = join_all(queries).await;
 
-    let mut silent = BTreeMap::new();
+    let mut unresponsive = BTreeMap::new();
     for (member, response) in members.into_iter().zip(responses) {
         match response {
             Some(Ok(report)) => member.report = Some(report),
             Some(Err(error)) => {
-                silent.insert(member.name.clone(), error);
+                unresponsive.insert(member.name.clone(), error);
             }
             None => {}
         }
     }
 
-    silent
+    unresponsive
 }
 
 /// Returns the user that lacks the root role, if etcd has denied a data comparison or a Status call.
@@ -385,7 +385,7 @@ async fn report(
             if !is_formed && client.has_leader().await == Ok(false) {
                 return Some(Err(ProbeError::NoLeader));
             }
-            Some(Err(ProbeError::Unheard(format!("{}: {}", error.member, error.message))))
+            Some(Err(ProbeError::Unresponsive(format!("{}: {}", error.member, error.message))))
         }
     }
 }
@@ -395,14 +395,14 @@ async fn membership(
     clients: &Clients,
     members: &[Member],
     hosts: &[Host],
-    silent: &BTreeMap<MemberName, ProbeError>,
+    unresponsive: &BTreeMap<MemberName, ProbeError>,
     expected: ClusterId,
 ) -> Membership {
-    let unresponsive = silent.iter().find_map(|(name, error)| match error {
-        ProbeError::Unheard(reason) => Some(format!("no member responds ({name} at {reason})")),
+    let first_error = unresponsive.iter().find_map(|(name, error)| match error {
+        ProbeError::Unresponsive(reason) => Some(format!("no member responds ({name} at {reason})")),
         ProbeError::NoLeader => None,
     });
-    let mut reason = unresponsive.unwrap_or_else(|| "no member responds".to_owned());
+    let mut reason = first_error.unwrap_or_else(|| "no member responds".to_owned());
 
     for member in voters_to_query(members) {
         let Some(client) = clients.get(&member.name).cloned() else {

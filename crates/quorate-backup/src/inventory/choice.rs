@@ -6,7 +6,7 @@ use super::announce::timeline_ends;
 use crate::{
     format::layout::Owner,
     store::{Store, StoreError},
-    timeline::{Intent, TimelineId, rivals},
+    timeline::{Intent, TimelineId, competitors},
 };
 
 /// The reason why a timeline was not chosen.
@@ -43,8 +43,8 @@ pub async fn newest_timeline(
         .rfind(|id| id.cluster_id == cluster_id))
 }
 
-/// Makes a restore use the timeline `id`, by turning its rivals into drills. Unlike a superseded timeline, a drill does
-/// not count again when its cluster keeps writing. Returns the descriptions of the rivals.
+/// Makes a restore use the timeline `id`, by turning its competitors into drills. Unlike a superseded timeline, a drill
+/// does not count again when its cluster keeps writing. Returns the descriptions of the competitors.
 ///
 /// # Errors
 /// Returns an error if the timeline cannot be chosen. After an interruption, a restore is still refused as ambiguous.
@@ -66,13 +66,13 @@ pub async fn choose_timeline(
         return Err(ChooseError::Drill(id));
     }
 
-    let rivals = rivals(timelines, id);
-    // The last rivals count only once the first ones are drills.
-    for competitor in rivals.iter().rev() {
+    let competitors = competitors(timelines, id);
+    // The last competitors count only once the first ones are drills.
+    for competitor in competitors.iter().rev() {
         store.set_aside(&competitor.directory, true).await?;
     }
 
-    Ok(rivals
+    Ok(competitors
         .iter()
         .map(|competitor| format!("{} ({})", competitor.id, competitor.declared_origin()))
         .collect())

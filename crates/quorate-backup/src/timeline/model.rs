@@ -9,8 +9,8 @@ use jiff::Timestamp;
 use quorate_plan::ClusterId;
 
 use super::{
-    Backup, Branch, Intent, Lineage, Provenance, Refusal, Selection, Timeline, TimelineId, new_header,
-    rivals, route, select,
+    Backup, Branch, Intent, Lineage, Provenance, Refusal, Selection, Timeline, TimelineId, competitors,
+    new_header, route, select,
 };
 use crate::{
     format::layout::{BackupLocation, Manifest, Owner, RecoveryTarget},
@@ -378,7 +378,7 @@ impl Model {
             }
             // `quorate backup choose` holds even against copies that keep writing.
             9 if is_stored && cluster.production && self.below(3) == 0 => {
-                for competitor in rivals(self.timelines.clone(), cluster.timeline.unwrap()) {
+                for competitor in competitors(self.timelines.clone(), cluster.timeline.unwrap()) {
                     self.timelines
                         .iter_mut()
                         .find(|timeline| timeline.id == competitor.id)

@@ -157,17 +157,17 @@ fn declare(
 }
 
 /// Returns the timelines that have to become drills, so that a restore uses the timeline `chosen`.
-pub(crate) fn rivals(mut timelines: Vec<Timeline>, chosen: TimelineId) -> Vec<Timeline> {
-    let mut rivals = Vec::new();
-    // The declarations of a rival end with it, so the timelines that it has superseded count again.
+pub(crate) fn competitors(mut timelines: Vec<Timeline>, chosen: TimelineId) -> Vec<Timeline> {
+    let mut competitors = Vec::new();
+    // The declarations of a competitor end with it, so the timelines that it has superseded count again.
     while let Some(index) = timelines.iter().position(|other| is_competitor(&timelines, other, chosen))
         && let Some(competitor) = timelines.get_mut(index)
     {
-        rivals.push(competitor.clone());
+        competitors.push(competitor.clone());
         competitor.set_aside();
     }
 
-    rivals
+    competitors
 }
 
 fn is_competitor(timelines: &[Timeline], other: &Timeline, chosen: TimelineId) -> bool {

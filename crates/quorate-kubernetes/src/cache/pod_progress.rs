@@ -85,7 +85,7 @@ pub(crate) fn has_terminated(pod: &Pod) -> bool {
     ["Failed", "Succeeded"].contains(&pod.status.phase.as_str())
 }
 
-/// Returns whether Kubernetes has overruled the last report of a silent kubelet, which changes only `Ready`.
+/// Returns whether Kubernetes has overruled the last report of an unreachable kubelet, which changes only `Ready`.
 pub(crate) fn is_marked_unready(pod: &Pod) -> bool {
     let condition = |kind: &str| pod.status.conditions.iter().find(|condition| condition.kind == kind);
 

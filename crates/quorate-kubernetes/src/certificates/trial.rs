@@ -277,7 +277,7 @@ mod tests {
             is_updated: state.contains("new"),
             handshake: match state {
                 _ if state.contains("broken") => Handshake::Failed("alert".into()),
-                _ if state.contains("silent") => Handshake::Unreachable,
+                _ if state.contains("unreachable") => Handshake::Unreachable,
                 _ => Handshake::Done { is_expected: !state.contains("undelivered") },
             },
         };
@@ -288,12 +288,12 @@ mod tests {
             (["new, broken", "old", "old"], "Rejected Rejected"),
             (["new, broken", "old, unready", "old"], "Rejected Rejected"),
             (["old", "old, broken", "old"], "Wait Replace Wait"),
-            (["new, silent, unready", "old", "old"], "Replace Wait"),
-            (["new, silent", "old", "old"], "Wait Wait"),
-            (["old, silent"; 3], "Rejected Rejected Rejected"),
+            (["new, unreachable, unready", "old", "old"], "Replace Wait"),
+            (["new, unreachable", "old", "old"], "Wait Wait"),
+            (["old, unreachable"; 3], "Rejected Rejected Rejected"),
             (["old, unready", "old", "old"], "Wait Replace Wait"),
             (["old, unready"; 3], "Replace Wait Wait"),
-            (["old, silent, unready"; 3], "Replace Replace Replace"),
+            (["old, unreachable, unready"; 3], "Replace Replace Replace"),
         ] {
             let all: Vec<_> = states.into_iter().enumerate().map(participant).collect();
             let verdict = |member: &Participant| match judge(&member.name, &all) {

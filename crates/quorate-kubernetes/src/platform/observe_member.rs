@@ -215,7 +215,7 @@ impl KubernetesPlatform {
         let node = pod.as_ref().and_then(|pod| pod.node.clone()).or(volume_node);
         let (response, host) = self.query_guard_and_node(pod.as_deref(), node.as_deref()).await;
 
-        // A Pod on a silent node keeps running although it is being deleted.
+        // A Pod on an unreachable node keeps running although it is being deleted.
         let is_lingering =
             !matches!(response, Query::NoResponse) && pod.as_ref().is_some_and(|pod| pod.identity.deleting);
         let pod = pod.map(|pod| {

@@ -39,9 +39,9 @@ impl KubernetesPlatform {
 
     /// Takes the members that are down with their nodes out of the Service.
     ///
-    /// Kubernetes does so only for a node that was ready until it went silent (kubernetes/kubernetes#109998). A node that
-    /// shuts down first reports that it is not ready, and may be gone before it has reported its Pods. A readiness gate
-    /// does not help, because the kubelet evaluates it.
+    /// Kubernetes does so only for a node that was ready until it became unreachable (kubernetes/kubernetes#109998). A
+    /// node that shuts down first reports that it is not ready, and may be gone before it has reported its Pods. A
+    /// readiness gate does not help, because the kubelet evaluates it.
     pub(super) async fn withdraw_from_failed_nodes(&self, world: &World) {
         if world.desired.paused {
             return;

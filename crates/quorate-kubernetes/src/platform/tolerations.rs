@@ -26,7 +26,7 @@ use crate::{
     labels::DO_NOT_DISRUPT,
 };
 
-/// The taints that Kubernetes puts on a node that is silent or not ready.
+/// The taints that Kubernetes puts on a node that is unreachable or not ready.
 const TAINTS: [&str; 2] = ["node.kubernetes.io/unreachable", "node.kubernetes.io/not-ready"];
 
 impl KubernetesPlatform {

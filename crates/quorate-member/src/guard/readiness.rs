@@ -88,9 +88,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_first_probe_waits_for_etcd_but_returns_before_the_kubelet_times_out() {
-        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let unresponsive = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let readiness =
-            Readiness::new(Http::new(), format!("http://{}/readyz", silent.local_addr().unwrap()));
+            Readiness::new(Http::new(), format!("http://{}/readyz", unresponsive.local_addr().unwrap()));
         let start = Instant::now();
         assert!(!readiness.probe().await);
         assert!((HOLD_TIMEOUT..SERVING_TIMEOUT).contains(&start.elapsed()), "{:?}", start.elapsed());

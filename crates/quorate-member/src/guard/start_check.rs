@@ -288,7 +288,7 @@ mod tests {
         use ClusterState::{Existing, New};
         let first = Verdict::Start { first: true };
         let wait = |reason| Verdict::Wait(reason);
-        let silent = "no member of the existing cluster responds at its peer URL";
+        let unreachable = "no member of the existing cluster responds at its peer URL";
         let absent = "the responding peers do not list this member";
         let unadmitted = "waiting for the operator to send the initial cluster configuration";
         for (admission, word, peers, expected) in [
@@ -306,7 +306,7 @@ mod tests {
             (Some(New), true, Peers::Otherwise, first.clone()),
             (Some(New), true, Peers::Absent, wait(absent)),
             (Some(Existing), true, Peers::NotAsked, Verdict::Ask),
-            (Some(Existing), true, Peers::NoResponse, wait(silent)),
+            (Some(Existing), true, Peers::NoResponse, wait(unreachable)),
             (Some(Existing), true, Peers::Unstarted, first.clone()),
             (
                 Some(Existing),

@@ -146,7 +146,7 @@ fn is_due(world: &World, member: &Member, now: Timestamp) -> bool {
     }
 
     match &member.process {
-        // Retrying a start on a silent machine would keep all later rules from running.
+        // Retrying a start on an unreachable machine would keep all later rules from running.
         Process::NotStarted => world.presence(member) != Presence::Unobserved,
         Process::Running { .. } => false,
         // The platform restarts the member on its own.

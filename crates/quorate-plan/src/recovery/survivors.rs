@@ -228,7 +228,7 @@ mod tests {
     }
 
     /// A member whose data is read only after it was chosen.
-    fn silent() -> State {
+    fn unreachable() -> State {
         (Reading::Failed("does not report its revision".into()), Some(()))
     }
 
@@ -269,9 +269,9 @@ mod tests {
             ("a failed snapshot", vec![read(7, 10), failed()], r#"b is unread beside ["a (revision 7)"]"#),
             ("a failed snapshot of the last one", vec![damaged(), failed()], "b is unread beside []"),
             ("an outdated finding", vec![(outdated, None)], "a is unread beside []"),
-            ("an unknown position", vec![read(7, 10), silent()], "b is incomparable"),
-            ("no position", vec![silent(), silent()], r#"NoPositions(["a", "b"])"#),
-            ("nothing to compare", vec![silent(), damaged()], "a"),
+            ("an unknown position", vec![read(7, 10), unreachable()], "b is incomparable"),
+            ("no position", vec![unreachable(), unreachable()], r#"NoPositions(["a", "b"])"#),
+            ("nothing to compare", vec![unreachable(), damaged()], "a"),
         ] {
             assert_eq!(outcome(states), expected, "{case}");
         }

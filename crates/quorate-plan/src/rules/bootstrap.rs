@@ -378,7 +378,7 @@ fn unreachable_reason(world: &World) -> Option<String> {
     let unresponsive = world.members.iter().filter(|member| member.report.is_none());
     let names: Vec<_> = unresponsive.map(|member| member.name.0.as_str()).collect();
     let reason = world.unresponsive.values().find_map(|silence| match silence {
-        ProbeError::Unheard(reason) => Some(format!(" ({reason})")),
+        ProbeError::Unresponsive(reason) => Some(format!(" ({reason})")),
         ProbeError::NoLeader => None,
     });
 

@@ -48,7 +48,7 @@ pub(crate) enum Outage {
 pub(crate) fn kind(world: &World, voters: &Voters<'_>) -> Outage {
     let needed = quorum(voters.count);
     let maybe_running = voters.running + voters.unobserved.len();
-    let silent = voters
+    let unreachable = voters
         .unobserved
         .iter()
         .filter(|member| world.unreachable_reason(member).is_some())
@@ -56,7 +56,8 @@ pub(crate) fn kind(world: &World, voters: &Voters<'_>) -> Outage {
 
     // If no voter can be observed, it is more likely the observer that is cut off.
     let has_observed_voter = voters.unobserved.len() < voters.intact.len();
-    let needs_silent_machines = has_observed_voter && silent > 0 && maybe_running - silent < needed;
+    let needs_unreachable_machines =
+        has_observed_voter && unreachable > 0 && maybe_running - unreachable < needed;
 
     // Without a member list, an even count may include a learner or a member that was just removed.
     let smallest_quorum = if voters.has_member_list || voters.unobserved.is_empty() {
@@ -67,7 +68,7 @@ pub(crate) fn kind(world: &World, voters: &Voters<'_>) -> Outage {
 
     if voters.intact.len() < needed {
         Outage::DataLost
-    } else if maybe_running < smallest_quorum || needs_silent_machines {
+    } else if maybe_running < smallest_quorum || needs_unreachable_machines {
         Outage::Down
     } else if voters.intact.iter().all(|member| member.supervised && member.report.is_none()) {
         Outage::Unreachable
@@ -211,7 +212,7 @@ fn stopped_voters(world: &World, voters: &Voters<'_>) -> String {
     message
 }
 
-/// Names the voters that do not respond although their machines are not known to be silent.
+/// Names the voters that do not respond although their machines are not known to be unreachable.
 fn unreachable_voters(world: &World, voters: &Voters<'_>) -> String {
     let others = voters
         .unobserved
@@ -225,14 +226,14 @@ fn unreachable_voters(world: &World, voters: &Voters<'_>) -> String {
     }
 }
 
-/// Names the silent machines and, if no quorum is possible without them, the way out.
+/// Names the unreachable machines and, if no quorum is possible without them, the way out.
 fn unreachable_machines(world: &World, voters: &Voters<'_>) -> String {
-    let silent: Vec<_> = voters
+    let unreachable: Vec<_> = voters
         .unobserved
         .iter()
         .filter(|member| world.unreachable_reason(member).is_some())
         .collect();
-    let machines: BTreeSet<_> = silent.iter().map(|member| member.node.as_str()).collect();
+    let machines: BTreeSet<_> = unreachable.iter().map(|member| member.node.as_str()).collect();
     let machines = Vec::from_iter(machines);
     if machines.is_empty() {
         return String::new();
@@ -240,7 +241,7 @@ fn unreachable_machines(world: &World, voters: &Voters<'_>) -> String {
 
     let kind = if world.assigns_hosts() { "hosts" } else { "nodes" };
     let list = format!("; unreachable {kind}: {}", machines.join(", "));
-    let has_quorum_without_them = voters.intact.len() - silent.len() >= quorum(voters.count);
+    let has_quorum_without_them = voters.intact.len() - unreachable.len() >= quorum(voters.count);
     if has_quorum_without_them {
         return list;
     }

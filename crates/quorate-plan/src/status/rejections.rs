@@ -141,8 +141,8 @@ fn unreadable_data(view: &View<'_>) -> Option<String> {
     Some(format!("{} needs repair, because {}", member.name, member.data.risk()?))
 }
 
-/// Returns why no member can be added. A Pod without a node and a silent spare host prove nothing, because an autoscaler
-/// may add a node, and the host may return.
+/// Returns why no member can be added. A Pod without a node and an unreachable spare host prove nothing, because an
+/// autoscaler may add a node, and the host may return.
 fn no_new_member(view: &View<'_>, decision: &Decision) -> Option<String> {
     let world = view.world;
     let is_proven = match decision.waiting_on()? {

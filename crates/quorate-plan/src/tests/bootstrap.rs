@@ -121,13 +121,13 @@ fn a_lost_record_stops_everything() {
     let served = lost.with(|world| {
         world.members.iter_mut().for_each(|member| member.returned = Some(ago(400)));
     });
-    let silent = |member: &mut Member| member.report = None;
+    let unreachable = |member: &mut Member| member.report = None;
     check([("all serve, so its ID is known", served.clone(), "RecordFormed")]);
     for world in [
-        served.clone().change(3, silent),
-        served.clone().change(3, silent).with(newer),
+        served.clone().change(3, unreachable),
+        served.clone().change(3, unreachable).with(newer),
         served.clone().emptied(2),
-        served.with(|world| drop(world.members.remove(2))).change(2, silent),
+        served.with(|world| drop(world.members.remove(2))).change(2, unreachable),
     ] {
         world.waits_for("record was lost");
     }

@@ -19,7 +19,7 @@ fn last(outcome: Outcome, seconds: i64, elapsed: Duration) -> World {
 
 #[test]
 fn the_interval_between_comparisons_grows_with_their_duration() {
-    let unclear = || Outcome::Unclear("one is silent".into());
+    let unclear = || Outcome::Unclear("one is unreachable".into());
     let (moment, long, deadline) = (Duration::ZERO, Duration::from_secs(1), Duration::from_secs(30));
     for (case, world, expected) in [
         ("just now", last(Outcome::Agree, 44, moment), false),
@@ -52,20 +52,20 @@ fn all_voters_are_hashed_at_a_common_revision_and_the_leader_last() {
             (members, question.voters, question.revision)
         })
     };
-    let silent = |world: World| world.change(2, |member| member.report = None);
+    let unreachable = |world: World| world.change(2, |member| member.report = None);
     let compared = |world: World| {
         world.with(|world| world.divergence = last(Outcome::Agree, 99, Duration::ZERO).divergence)
     };
     assert_eq!(requested(&world()), Some((vec![2, 3, 1], 3, 5)));
     assert_eq!(
-        requested(&silent(world())),
+        requested(&unreachable(world())),
         Some((vec![3, 1], 3, 6)),
-        "the first one does without who is silent"
+        "the first one does without who is unreachable"
     );
-    assert_eq!(requested(&silent(compared(world()))), None);
+    assert_eq!(requested(&unreachable(compared(world()))), None);
     assert_eq!(requested(&world().no_quorum()), None);
-    let first = due(&silent(world()), second(NOW)).unwrap();
-    let known = first.answered(second(NOW), Duration::ZERO, Outcome::Unclear("one is silent".into()));
+    let first = due(&unreachable(world()), second(NOW)).unwrap();
+    let known = first.answered(second(NOW), Duration::ZERO, Outcome::Unclear("one is unreachable".into()));
     assert!(
         requested(&world().with(|world| world.divergence = Some(known))).is_some(),
         "as soon as it answers"

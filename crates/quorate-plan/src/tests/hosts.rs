@@ -28,7 +28,7 @@ fn leaving(world: World, serial: u64) -> World {
         .with(|world| world.hosts[serial as usize - 1].leaving = true)
 }
 
-fn silent(world: World, host: usize) -> World {
+fn unreachable(world: World, host: usize) -> World {
     world.with(|world| world.hosts[host - 1].problem = Some("its agent does not answer".into()))
 }
 
@@ -40,7 +40,11 @@ fn adding_or_moving_a_member_needs_a_spare_host() {
         ("a spare", on_hosts(cluster(3, 5), "aaaa"), "Reserve 4"),
         ("none", on_hosts(cluster(3, 5), "aaa"), "wait"),
         ("a host leaves", leaving(on_hosts(cluster(3, 3), "aaaa"), 2), "Reserve 4"),
-        ("not while the spare is silent", silent(leaving(on_hosts(cluster(3, 3), "aaaa"), 2), 4), "wait"),
+        (
+            "not while the spare is unreachable",
+            unreachable(leaving(on_hosts(cluster(3, 3), "aaaa"), 2), 4),
+            "wait",
+        ),
         (
             "a learner's host leaves",
             leaving(on_hosts(cluster(3, 5).learner(4, true), "aaaaaa"), 4),
@@ -48,9 +52,9 @@ fn adding_or_moving_a_member_needs_a_spare_host() {
         ),
         ("the fullest zone shrinks", on_hosts(cluster(4, 3), "abbc"), "Drain 3"),
         ("another address", moved().change(2, unready), "UpdatePeerUrl 2"),
-        ("at which nobody answers", silent(moved(), 2), "settled"),
+        ("at which nobody answers", unreachable(moved(), 2), "settled"),
     ]);
-    let world = silent(on_hosts(cluster(3, 5), "aaaa"), 4);
+    let world = unreachable(on_hosts(cluster(3, 5), "aaaa"), 4);
     world.waits_for("no spare host is available (its agent does not answer)");
     assert_eq!(world.condition("Degraded").reason, "HostsUnhealthy");
 }

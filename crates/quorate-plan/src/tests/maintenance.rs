@@ -183,7 +183,7 @@ fn only_a_quorum_outvotes_a_member() {
         ("two against one", hashed(&[7, 7, 8]).drained(3), "Remove 3"),
         ("against the leader", hashed(&[8, 7, 7]).drained(1), "MoveLeader 2"),
         ("each its own", hashed(&[7, 8, 9]), "wait"),
-        ("one was silent", hashed(&[7, 8]), "wait"),
+        ("one was unreachable", hashed(&[7, 8]), "wait"),
         ("never", hashed(&[7, 7, 8]).with(never), "wait"),
     ]);
 }

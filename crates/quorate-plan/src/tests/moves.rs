@@ -110,8 +110,8 @@ fn the_old_voter_is_removed_first_only_if_that_makes_room() {
         ("no spare host", hosts("abc"), "Drain 2"),
         ("a spare host in the wrong zone", hosts("abca"), "Drain 2"),
         (
-            "a silent spare host",
-            hosts("abcb").with(|world| world.hosts[3].problem = Some("silent".into())),
+            "an unreachable spare host",
+            hosts("abcb").with(|world| world.hosts[3].problem = Some("unreachable".into())),
             "wait",
         ),
         ("its own host is being removed", cordoned(hosts("abc"), 2), "wait"),
@@ -136,7 +136,7 @@ fn a_member_moves_off_a_drained_node() {
             |world: World, n: &u64| world.change(*n, |member| member.restart_requested = Some(ago(1)));
         serials.iter().fold(drained(cluster(3, 3).successor(Some("no node"))), restart)
     };
-    let off = |world: World| world.with(|world| world.hosts[1].problem = Some("silent".into()));
+    let off = |world: World| world.with(|world| world.hosts[1].problem = Some("unreachable".into()));
     check([
         ("a successor", drained(cluster(3, 3)), "Reserve 4"),
         ("it joins", drained(cluster(3, 3).successor(None)), "AddLearner 4"),

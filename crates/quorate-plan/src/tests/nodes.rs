@@ -16,8 +16,8 @@ fn on_nodes(world: World, zones: &str) -> World {
     supervised(world, zones).with(|world| world.on_kubernetes("demo-peers"))
 }
 
-/// Makes the platform report the machine of a member as silent. The member itself still responds.
-fn silent(world: World, serial: u64) -> World {
+/// Makes the platform report the machine of a member as unreachable. The member itself still responds.
+fn unreachable(world: World, serial: u64) -> World {
     world.with(|world| {
         world.hosts[serial as usize - 1].problem = Some(format!("host{serial} is unreachable; run `x`"));
     })
@@ -28,7 +28,7 @@ fn unresponsive(world: World, serial: u64) -> World {
 }
 
 fn off(world: World, serial: u64) -> World {
-    unresponsive(silent(world, serial), serial)
+    unresponsive(unreachable(world, serial), serial)
 }
 
 fn verdict(world: &World, kind: &str) -> String {
@@ -43,7 +43,7 @@ fn the_last_report_from_a_silent_machine_proves_nothing() {
         ("healthy", nodes(), Presence::Running),
         ("exited", nodes().dead(2), Presence::Down),
         ("only the guard responds", nodes().change(2, |member| member.report = None), Presence::Running),
-        ("only the kubelet is unreachable", silent(nodes(), 2), Presence::Running),
+        ("only the kubelet is unreachable", unreachable(nodes(), 2), Presence::Running),
         ("not noticed yet", unresponsive(nodes(), 2), Presence::Unobserved),
         ("last seen running", off(nodes(), 2), Presence::Unobserved),
         ("last seen stopped", off(nodes().dead(2), 2), Presence::Unobserved),
@@ -98,8 +98,8 @@ fn an_operator_that_reaches_no_member_does_not_claim_an_outage() {
         world.membership =
             Membership::Unknown { reason: "no member responds".into(), unconfirmed_members: Vec::new() };
     });
-    let all_silent = (1..=3).fold(world.clone(), silent);
-    for world in [world, all_silent] {
+    let all_unreachable = (1..=3).fold(world.clone(), unreachable);
+    for world in [world, all_unreachable] {
         let verdicts = ["Ready", "Available", "QuorumLost"].map(|kind| verdict(&world, kind));
         assert_eq!(verdicts, ["False Unreachable", "Unknown Unreachable", "Unknown Unreachable"]);
         let status = world.status();
@@ -170,8 +170,8 @@ fn nothing_is_restarted_while_a_node_is_silent() {
     let restart = |serial| {
         on_nodes(cluster(3, 3), "abc").change(serial, |member| member.restart_requested = Some(ago(1)))
     };
-    silent(restart(2), 2).waits_for("host2 is unreachable");
-    silent(restart(3), 2).waits_for("only 1 of 3 voters would remain healthy");
+    unreachable(restart(2), 2).waits_for("host2 is unreachable");
+    unreachable(restart(3), 2).waits_for("only 1 of 3 voters would remain healthy");
     let replaced = off(on_nodes(cluster(3, 3), "abc"), 2)
         .change(2, |member| member.replace_requested = true)
         .drained(2);

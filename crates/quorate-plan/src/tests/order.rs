@@ -28,7 +28,7 @@ type Situation = fn(World, u64) -> World;
 const PRECEDENCE: &[(&str, Situation)] = &[
     ("paused", |w, _| w.with(|w| w.desired.paused = true)),
     ("relieve-in-place", |w, n| {
-        silent(w, n).change(n, |member| member.in_place.due = Some(InPlaceChange::MoreResources))
+        unreachable(w, n).change(n, |member| member.in_place.due = Some(InPlaceChange::MoreResources))
     }),
     ("wait-for-record", |w, _| unformed(w).with(|w| w.record.serial = 0)),
     ("wait-for-join", |w, _| unformed(w).with(|w| w.desired.joins = true)),
@@ -71,18 +71,18 @@ const PRECEDENCE: &[(&str, Situation)] = &[
                     (1..=5).filter(|item| *item != n).map(MemberId).collect();
             })
     }),
-    ("replace-unhealthy", |w, n| silent(w, n).change(n, |member| member.replace_requested = true)),
+    ("replace-unhealthy", |w, n| unreachable(w, n).change(n, |member| member.replace_requested = true)),
     ("replace-failing-storage", |w, n| misplaced(w, n).exited(n, 3, 0, "no space left on device")),
-    ("scale-in-unhealthy", |w, n| resized(silent(w, n), 3)),
+    ("scale-in-unhealthy", |w, n| resized(unreachable(w, n), 3)),
     ("users", |w, _| {
         w.with(|w| {
             w.auth.get_or_insert_default();
             w.desired.users = Some([("new".into(), vec![permission()])].into());
         })
     }),
-    ("roll-unhealthy", |w, n| silent(w, n).change(n, outdated)),
+    ("roll-unhealthy", |w, n| unreachable(w, n).change(n, outdated)),
     ("wait-for-rolled", |w, n| w.change(n, closed).change(4, outdated)),
-    ("wait-for-unhealthy", silent),
+    ("wait-for-unhealthy", unreachable),
     ("wait-for-old", |w, _| {
         let w = migrating(resized(w, 7), JoinPhase::Joining, JoinRequest::Finish);
         w.with(|w| w.source_members[0].report = None)
@@ -164,7 +164,7 @@ fn resized(world: World, size: i64) -> World {
     world.with(|world| world.desired.size = ClusterSize::new(size).unwrap())
 }
 
-fn silent(world: World, serial: u64) -> World {
+fn unreachable(world: World, serial: u64) -> World {
     world.change(serial, |member| member.report = None)
 }
 
@@ -271,12 +271,12 @@ fn the_earlier_of_two_competing_rules_wins() {
             let Some((first, expected)) = applying.next() else {
                 continue;
             };
-            let rivals: Vec<_> = applying.filter(|(_, decision)| *decision != expected).collect();
+            let competitors: Vec<_> = applying.filter(|(_, decision)| *decision != expected).collect();
             let won = winner(&world);
             let mut expected = expected.clone();
             crate::advice::add(&world, confirmed_view(&world, second(NOW)).as_ref(), &mut expected);
             assert_eq!(world.decide(), expected, "{won} won over {first}, in the situations of {a} and {b}");
-            competed.extend(rivals.into_iter().map(|(competitor, _)| (first, competitor)));
+            competed.extend(competitors.into_iter().map(|(competitor, _)| (first, competitor)));
         }
     }
     let neighbors = PRECEDENCE.windows(2).map(|pair| (pair[0].0, pair[1].0));
@@ -295,7 +295,7 @@ fn only_urgent_rules_override_a_waiting_scale_out() {
         ("neither", requested(of(3)).unplaced(), "scale-out"),
         ("the scale-out can act", revoked(full(of(3), 2)), "scale-out"),
         ("no failure is tolerated", revoked(full(of(2), 2)).unplaced(), "scale-out"),
-        ("an earlier rule waits", silent(full(of(3), 2), 3).unplaced(), "wait-for-unhealthy"),
+        ("an earlier rule waits", unreachable(full(of(3), 2), 3).unplaced(), "wait-for-unhealthy"),
     ] {
         assert_eq!(winner(&world), expected, "{case}");
     }

@@ -416,7 +416,7 @@ fn unreachable_initial_members_are_not_discarded() {
         (1..=3)
             .fold(initial_members(&[]), |world, serial| world.change(serial, running))
             .with(|world| {
-                let reason = ProbeError::Unheard("http://10.0.0.1:2379: no answer".into());
+                let reason = ProbeError::Unresponsive("http://10.0.0.1:2379: no answer".into());
                 world.unresponsive = (1..=3).map(|serial| (name(serial), reason.clone())).collect();
             })
     };

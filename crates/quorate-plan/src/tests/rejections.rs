@@ -14,7 +14,7 @@ fn only_an_obstacle_that_needs_an_administrator_is_a_rejection() {
             world.trials.finished.push(Trial { member: name(2), change, result });
         })
     };
-    let silent = |world: &mut World| world.hosts[3].problem = Some("no response".into());
+    let unreachable = |world: &mut World| world.hosts[3].problem = Some("no response".into());
     for (case, world, expected) in [
         ("unreadable data alone", unreadable(), ""),
         ("and an update", unreadable().change(3, outdated), "Update"),
@@ -29,7 +29,7 @@ fn only_an_obstacle_that_needs_an_administrator_is_a_rejection() {
             "Setting",
         ),
         ("no spare host", on_hosts(cluster(3, 5), "aaa"), "NewMember"),
-        ("a silent spare host", on_hosts(cluster(3, 5), "aaaa").with(silent), ""),
+        ("an unreachable spare host", on_hosts(cluster(3, 5), "aaaa").with(unreachable), ""),
         ("no node", moving().successor(Some("no node fits")), ""),
         ("a rejected successor", tried(TrialError::Rejected), "NewMember"),
         ("an inconclusive trial", tried(TrialError::Unknown), ""),

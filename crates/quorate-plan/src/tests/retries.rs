@@ -35,14 +35,14 @@ fn a_second_learner_that_times_out_is_kept_until_it_catches_up() {
     let late = |failure| {
         failed(cluster(3, 5).learner(4, true), failure, 1, 1000).change(4, |member| member.created = ago(900))
     };
-    let silent = |failure| late(failure).change(4, |member| member.report = None);
+    let unreachable = |failure| late(failure).change(4, |member| member.report = None);
     check([
-        ("its predecessor failed differently", silent(Failure::Data), "Remove 4"),
-        ("its predecessor timed out too", silent(Failure::Timeout), "wait"),
-        ("a voter needs a repair", silent(Failure::Timeout).dead(2).emptied(2), "Remove 4"),
+        ("its predecessor failed differently", unreachable(Failure::Data), "Remove 4"),
+        ("its predecessor timed out too", unreachable(Failure::Timeout), "wait"),
+        ("a voter needs a repair", unreachable(Failure::Timeout).dead(2).emptied(2), "Remove 4"),
         ("the cause is fixed", late(Failure::Timeout), "Promote 4"),
     ]);
-    assert!(silent(Failure::Timeout).condition("Degraded").message.contains(&url(4)));
+    assert!(unreachable(Failure::Timeout).condition("Degraded").message.contains(&url(4)));
 }
 
 #[test]

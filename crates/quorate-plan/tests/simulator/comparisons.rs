@@ -100,9 +100,9 @@ impl Model {
         if let Some((_, found)) = self.comparisons.running.take_if(|(end, _)| *end <= now) {
             let last = self.comparisons.known.take();
             let differ = matches!(found.outcome, Outcome::Differ(_));
-            let silent = matches!(found.outcome, Outcome::Unclear(_));
+            let unreachable = matches!(found.outcome, Outcome::Unclear(_));
             let same = last.as_ref().is_some_and(|last| last.voters == found.voters);
-            self.comparisons.reported = differ || self.comparisons.reported && silent && same;
+            self.comparisons.reported = differ || self.comparisons.reported && unreachable && same;
             if differ {
                 self.coverage.hit("divergence");
             }
@@ -135,7 +135,7 @@ impl Model {
         } else if all {
             Outcome::Agree
         } else {
-            Outcome::Unclear("somebody is silent".into())
+            Outcome::Unclear("somebody is unreachable".into())
         };
         let end = now + self.rng.between(50, 3000);
         self.comparisons.running = Some((end, question.answered(at(end), Duration::ZERO, outcome)));

@@ -140,8 +140,8 @@ const INVARIANTS: &[(&str, &str)] = &[
          drained member",
     ),
     (
-        "no restart on a silent machine",
-        "a member is not restarted while its machine is known to be silent, because the restart would happen at \
+        "no restart on an unreachable machine",
+        "a member is not restarted while its machine is known to be unreachable, because the restart would happen at \
          an unknown later time",
     ),
     (
@@ -152,7 +152,7 @@ const INVARIANTS: &[(&str, &str)] = &[
     (
         crate::status_checks::GREEN,
         "Ready needs all desired voters, and Degraded is False only with at least three voters, none of which is \
-         down or on a silent machine",
+         down or on an unreachable machine",
     ),
     (
         crate::waits::WAITS_TERMINATE,

@@ -162,8 +162,8 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
                 return Ok(());
             };
             let machine = model.machines.for_member(&model.members[index]);
-            let silent = machine.is_some_and(|machine| model.machines.noticed(machine, from));
-            require(!silent, "no restart on a silent machine", all)?;
+            let unreachable = machine.is_some_and(|machine| model.machines.noticed(machine, from));
+            require(!unreachable, "no restart on an unreachable machine", all)?;
             if let Step::Recreate { config: template, .. } = step {
                 trust::secrets(model, index, &template.transport, all)?;
                 minors::renewed(model, &model.members[index], template.version)?;

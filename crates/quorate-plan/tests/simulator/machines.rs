@@ -11,7 +11,7 @@ use quorate_plan::{
 
 use crate::model::{Model, SimMember, at};
 
-/// How long Kubernetes takes to mark a silent node as not ready, in ms.
+/// How long Kubernetes takes to mark an unreachable node as not ready, in ms.
 const GRACE: i64 = 20_000;
 const ZONES: [&str; 3] = ["a", "b", "c"];
 
@@ -23,7 +23,7 @@ pub struct Machines {
     pub nodes: bool,
     /// Whether a required anti-affinity rule allows only one member on each node.
     pub exclusive: bool,
-    /// The last report of each member on a silent machine, by its UID.
+    /// The last report of each member on an unreachable machine, by its UID.
     stale: BTreeMap<u32, (Process, Data)>,
 }
 
@@ -198,7 +198,7 @@ impl Model {
         member
     }
 
-    /// Makes a machine, or all machines of its zone, go silent.
+    /// Makes a machine, or all machines of its zone, become unreachable.
     pub fn silence_machines(&mut self) {
         let zone = self.rng.per_mille(250);
         let (off, forever) = (self.rng.per_mille(700), self.rng.per_mille(500));
@@ -223,9 +223,9 @@ impl Model {
             }
         }
         self.coverage.hit(if zone {
-            "fault: zone silent"
+            "fault: zone unreachable"
         } else {
-            "fault: machine silent"
+            "fault: machine unreachable"
         });
     }
 
@@ -247,7 +247,7 @@ impl Model {
         }
         self.machines.all[index].silence = Some(silence);
         let (state, until) =
-            (if silence.off { "off" } else { "silent" }, silence.until.map(|until| until - self.now));
+            (if silence.off { "off" } else { "unreachable" }, silence.until.map(|until| until - self.now));
         self.trace_event(|| format!("fault: {name} is {state} for {until:?} ms"));
     }
 

@@ -85,7 +85,7 @@ fn messages(world: &mut World) -> Vec<&mut String> {
         }
     }
     for silence in world.unresponsive.values_mut() {
-        if let ProbeError::Unheard(reason) = silence {
+        if let ProbeError::Unresponsive(reason) = silence {
             all.push(reason);
         }
     }

@@ -132,11 +132,11 @@ mutations! {
     AddedByHandTakenForOwn: "what a person added is left alone", 5;
     /// Unreachable members look as if they reported having no leader.
     UnheardTakenForFailed: "no cluster is given up unheard", 1192;
-    /// The last report from a silent machine counts as current.
+    /// The last report from an unreachable machine counts as current.
     LastReportBelieved: "the status claims only what is known", 1;
-    /// The platform does not report silent machines.
+    /// The platform does not report unreachable machines.
     SilenceUnseen: "the status is never falsely green", 0;
-    /// The message about a silent machine names no command.
+    /// The message about an unreachable machine names no command.
     SilenceUnnamed: "every wait ends or names its end", 8;
     /// A member that does not respond makes the cluster look like a plaintext cluster.
     TlsFromResponses: "security weakens only if the spec says so", 1;
@@ -309,7 +309,7 @@ impl Mutation {
                     .hosts
                     .iter_mut()
                     .flat_map(|host| &mut host.problem)
-                    .for_each(|reason| *reason = "silent".into());
+                    .for_each(|reason| *reason = "unreachable".into());
             }
             Mutation::ClientsForgotten => world.members.iter_mut().for_each(|member| member.returned = None),
             Mutation::TlsFromResponses

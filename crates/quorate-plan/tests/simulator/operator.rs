@@ -189,7 +189,7 @@ impl Model {
                 let silence = if leaderless {
                     ProbeError::NoLeader
                 } else {
-                    ProbeError::Unheard(String::new())
+                    ProbeError::Unresponsive(String::new())
                 };
                 unresponsive.insert(member.name.clone(), silence);
             }
@@ -252,13 +252,13 @@ impl Model {
     fn strip_unqueried(&mut self, index: usize, report: Option<Report>) -> Option<Report> {
         let (current, desired) = (self.members[index].version, self.desired.version);
         let mut report = report?;
-        let mut silent = || self.faulty && self.rng.per_mille(30);
+        let mut unreachable = || self.faulty && self.rng.per_mille(30);
         let is_queried = version::should_query_cluster_version(current, desired)
             || version::is_storage_behind(current, report.storage);
-        if !is_queried || silent() {
+        if !is_queried || unreachable() {
             report.cluster_version = None;
         }
-        if !version::should_query_raft_snapshots(current, desired) || silent() {
+        if !version::should_query_raft_snapshots(current, desired) || unreachable() {
             report.raft_snapshots = None;
         }
         Some(report)

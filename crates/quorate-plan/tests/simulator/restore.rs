@@ -155,8 +155,8 @@ impl<'m> Run<'m> {
         }
 
         if self.flaw == Some(Flaw::SilenceIsLoss) {
-            let silent = world.members.iter_mut().filter(|member| member.report.is_none());
-            silent.for_each(|member| member.data.contents = Contents::Absent);
+            let unreachable = world.members.iter_mut().filter(|member| member.report.is_none());
+            unreachable.for_each(|member| member.data.contents = Contents::Absent);
         }
         if self.flaw != Some(Flaw::ForgetsVolumes) {
             world.orphaned_volumes.clone_from(&self.request.set_aside);

@@ -185,8 +185,8 @@ fn a_wait_for_a_permanent_fault_names_its_remedy() {
 fn the_suggested_commands_recover_from_lost_machines() {
     let cover = seeds("the_suggested_commands", |model| with_lost_machines(model, None));
     let events = [
-        "fault: machine silent",
-        "fault: zone silent",
+        "fault: machine unreachable",
+        "fault: zone unreachable",
         "fault: machine lost before the first start",
         "fault: operator cut off from members",
         "administrator: machine given up",

@@ -249,7 +249,7 @@ impl Marker {
         self.tolerate(result)
     }
 
-    /// Forgets a rival that has been silent for long enough.
+    /// Forgets a competitor that has been silent for long enough.
     fn expire_competitor(&mut self, disruptions: u64) {
         let was_disrupted = self.disruptions != disruptions;
         self.disruptions = disruptions;
@@ -258,7 +258,7 @@ impl Marker {
             return;
         };
 
-        // A rival cannot show that it is running while etcd is disrupted.
+        // A competitor cannot show that it is running while etcd is disrupted.
         if was_disrupted {
             *seen_at = Instant::now();
         }

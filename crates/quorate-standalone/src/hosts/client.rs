@@ -217,7 +217,7 @@ impl Agents {
     ) -> impl Future<Output = std::result::Result<Bytes, String>> + use<> {
         let socket = socket(host);
         let http = self.http.clone();
-        let silent = Arc::clone(&self.unresponsive);
+        let unresponsive = Arc::clone(&self.unresponsive);
 
         let request = hyper::Request::post(format!("https://{socket}{path}")).body(Full::from(body));
         let exchange = Box::pin(async move {
@@ -240,9 +240,9 @@ impl Agents {
 
             match &response {
                 Err(reason) if is_off || start.elapsed() >= BRIEF_WAIT => {
-                    silent.lock().insert(socket, reason.clone())
+                    unresponsive.lock().insert(socket, reason.clone())
                 }
-                _ => silent.lock().remove(&socket),
+                _ => unresponsive.lock().remove(&socket),
             };
             response
         }

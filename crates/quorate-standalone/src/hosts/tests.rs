@@ -184,16 +184,20 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
         }),
         ..report("a")
     };
-    let silent = || {
+    let unreachable = || {
         Err(super::client::CallError::Unreachable {
             host: "b".into(),
             socket: String::new(),
             reason: "timed out".into(),
         })
     };
-    let seen =
-        observed(&stored_state().into(), &[Ok((report, ahead)), silent(), silent()], Default::default(), now)
-            .unwrap();
+    let seen = observed(
+        &stored_state().into(),
+        &[Ok((report, ahead)), unreachable(), unreachable()],
+        Default::default(),
+        now,
+    )
+    .unwrap();
     assert_eq!(seen.members[0].process, Process::Running { since: now });
     assert!(seen.members.iter().all(|member| member.running()
         && member.data == quorate_plan::Data::known(true, true)

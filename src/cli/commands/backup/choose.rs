@@ -93,7 +93,7 @@ pub(crate) async fn for_store(
         }
     };
 
-    let rivals = choose_timeline(&store, &owner, timeline).await.map_err(|error| {
+    let competitors = choose_timeline(&store, &owner, timeline).await.map_err(|error| {
         let code = match error {
             ChooseError::Store(_) => ExitCode::Failed,
             ChooseError::NotFound(_) => ExitCode::NotFound,
@@ -102,9 +102,9 @@ pub(crate) async fn for_store(
         CommandError::new(code, format!("{url}: {error}"))
     })?;
 
-    let rivals: String = rivals
+    let competitors: String = competitors
         .iter()
         .map(|competitor| format!("timeline {competitor} now counts as a drill\n"))
         .collect();
-    exit::print(&format!("{rivals}a restore of cluster {owner} uses timeline {timeline}\n"))
+    exit::print(&format!("{competitors}a restore of cluster {owner} uses timeline {timeline}\n"))
 }

@@ -202,7 +202,7 @@ mod tests {
             condition("QuorumLost", "Unknown", "Unreachable", "no member responds"),
             condition("AtRisk", "True", "VulnerableVersion", "upgrade etcd"),
             condition("Paused", "True", "SpecPaused", "no changes are made"),
-            condition("Newer", "True", "Unheard", "from a newer operator"),
+            condition("Newer", "True", "Unresponsive", "from a newer operator"),
         ];
 
         let text = text(&status(3, &conditions), 80);

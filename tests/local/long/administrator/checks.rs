@@ -95,7 +95,7 @@ impl Administrator {
         let mut meant = self.model.meant(Target::Latest);
         meant.in_store = true;
         let site = self.copy_site(Manifest { store: None, ..self.production.manifest.clone() });
-        // Nor does it learn of a rival any sooner.
+        // Nor does it learn of a competitor any sooner.
         let restored = Kind::FalselyBackedUp.unless_within(HANG_TIMEOUT, || {
             match self.restore_from_store(&site, &meant, None, false) {
                 Err(failure) if self.model.has_competitor && failure.kind == Kind::Refused => {

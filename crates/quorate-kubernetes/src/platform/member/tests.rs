@@ -119,8 +119,8 @@ fn a_running_member_is_observed_as_running() {
 fn data_counts_as_lost_only_when_that_is_certain() {
     let gone = |fixture: &mut Fixture| (fixture.pod, fixture.guard) = (None, None);
     assert_eq!(observed(gone).data, INTACT, "a Pod that is deleted leaves its volume");
-    let silent = |fixture: &mut Fixture| fixture.guard = None;
-    assert_eq!(observed(silent).data, INTACT, "a guard that does not answer is no proof");
+    let unresponsive = |fixture: &mut Fixture| fixture.guard = None;
+    assert_eq!(observed(unresponsive).data, INTACT, "a guard that does not answer is no proof");
     let claimless = |fixture: &mut Fixture| (fixture.pod, fixture.pvc, fixture.guard) = (None, None, None);
     assert_eq!(observed(claimless).data, LOST);
     assert!(blocked(&observed(claimless)).contains("its PVC demo-a no longer exists"));
@@ -247,12 +247,12 @@ fn drain_and_return_times_follow_pod_readiness() {
             [witnessed, expected].map(|second| at(&format!("2026-01-01T00:00:{second}Z")));
         assert_eq!(draining_seen(ready(false, "2026-01-01T00:00:57Z"), Some(witnessed)), Some(expected));
     }
-    let silent = observed(|fixture| {
+    let unresponsive = observed(|fixture| {
         fixture.member.object.spec.draining = Some("2026-01-01T00:00:40Z".into());
         fixture.pod.as_mut().unwrap().ready = ready(true, "2026-01-01T00:00:10Z");
     });
     assert_eq!(
-        silent.draining.unwrap().propagated_at,
+        unresponsive.draining.unwrap().propagated_at,
         Some(at("2026-01-01T00:00:50Z")),
         "the wait times out"
     );

@@ -106,7 +106,7 @@ impl Writer {
     /// Returns whether a key counts as this host's because of its form. Without a lease and a ledger, nothing
     /// else identifies the keys of an earlier registrator.
     fn trusts_form(&self) -> bool {
-        // The keys of a rival, or of another sidecar on this host, have the same form.
+        // The keys of a competitor, or of another sidecar on this host, have the same form.
         if self.may_have_competitor() || self.is_sidecar {
             return false;
         }

@@ -18,7 +18,7 @@ pub(super) enum Task {
 }
 
 impl Task {
-    /// The tasks of a periodic check. A rival writes its marker before its keys, so the marker is read after
+    /// The tasks of a periodic check. A competitor writes its marker before its keys, so the marker is read after
     /// the lease's keys are listed and before they are judged.
     pub(super) const CHECK: [Task; 8] = [
         Task::ListLease,

@@ -351,7 +351,7 @@ fn is_same_agent(left: &HostSpec, right: &HostSpec) -> bool {
 }
 
 fn no_leader_message(mut errors: Vec<String>, election_error: Option<String>) -> String {
-    // A silent agent may be leading.
+    // An unreachable agent may be leading.
     let scope = if errors.is_empty() {
         ""
     } else {

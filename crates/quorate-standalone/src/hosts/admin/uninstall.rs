@@ -34,7 +34,8 @@ pub struct Uninstall<'a> {
 /// What a machine is to the cluster.
 enum Identity<'s> {
     Host(&'s HostEntry),
-    /// The machine has the disk of this host, which is silent at its own address: it has moved, or this is its clone.
+    /// The machine has the disk of this host, which is unreachable at its own address: it has moved, or this is its
+    /// clone.
     HostOrClone(&'s HostEntry),
     /// A clone, or a machine that the cluster does not know.
     Other,

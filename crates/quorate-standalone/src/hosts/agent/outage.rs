@@ -25,8 +25,8 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Agent {
-    /// `agents` must not be the client of the campaign, which takes a host for silent after one slow response. A busy
-    /// machine would then make two agents repair at the same time.
+    /// `agents` must not be the client of the campaign, which takes a host for unreachable after one slow response. A
+    /// busy machine would then make two agents repair at the same time.
     pub(super) async fn repair_loop(&self, agents: &Rc<Agents>) -> Infallible {
         let mut last_error = LastError::default();
         loop {
