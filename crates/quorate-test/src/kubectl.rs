@@ -65,6 +65,11 @@ impl Namespace {
         output.out
     }
 
+    /// Turns off the deletion protection of every cluster in the namespace.
+    pub fn unprotect_clusters(&self) {
+        self.run(&["label", "etcdclusters", "--all", "quorate.dev/protected-"], "");
+    }
+
     /// Retries a kubectl command until it succeeds.
     pub fn eventually(&self, args: &[&str]) -> String {
         let start = Instant::now();
@@ -87,6 +92,9 @@ impl Namespace {
 
 impl Drop for Namespace {
     fn drop(&mut self) {
+        // A protected cluster would keep its namespace, and disturb later tests.
+        self.unprotect_clusters();
+
         let output = self.run(&["delete", "namespace", &self.name, "--wait=false"], "");
         if !output.ok {
             eprintln!("failed to delete namespace {}: {}", self.name, output.err);

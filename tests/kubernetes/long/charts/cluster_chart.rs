@@ -21,19 +21,6 @@ struct Release {
     chart: tempfile::TempDir,
 }
 
-impl Drop for Release {
-    fn drop(&mut self) {
-        unprotect(&self.namespace);
-    }
-}
-
-/// Lets the namespace be deleted. After a failure, a protected cluster would stay and disturb other tests.
-pub(super) fn unprotect(namespace: &TestNamespace) {
-    namespace
-        .kubectl
-        .run(&["label", "etcdclusters", "--all", "quorate.dev/protected-"], "");
-}
-
 impl Release {
     fn new() -> Self {
         let chart = tempfile::tempdir().unwrap();

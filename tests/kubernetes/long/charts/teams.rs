@@ -22,12 +22,6 @@ struct Team {
     kubeconfigs: tempfile::TempDir,
 }
 
-impl Drop for Team {
-    fn drop(&mut self) {
-        super::cluster_chart::unprotect(&self.home);
-    }
-}
-
 impl Team {
     fn new() -> Self {
         let team =

@@ -24,6 +24,8 @@ struct Cleanup<'a>(&'a TestNamespace);
 impl Drop for Cleanup<'_> {
     fn drop(&mut self) {
         let kubectl = &self.0.kubectl;
+        kubectl.unprotect_clusters();
+        kubectl.run(&["label", "priorityclass", "production-etcd", "quorate.dev/protected-"], "");
         // The members must not preempt the operator once the added nodes are closed to them.
         kubectl.run(&["delete", "etcdcluster", "production"], "");
         kubectl.run(&["delete", "priorityclass", "production-etcd"], "");
