@@ -198,8 +198,9 @@ uninstall() {
 
 stop_service() {
   if [ -d /run/systemd/system ]; then
-    [ ! -e $unit ] || systemctl disable --quiet --now quorate
-    [ ! -e $shutdown_unit ] || systemctl disable --quiet --now quorate-shutdown
+    # `uninstall` reloads systemd once. While a share in /etc/fstab hangs, each reload takes 90 seconds.
+    [ ! -e $unit ] || systemctl disable --quiet --no-reload --now quorate
+    [ ! -e $shutdown_unit ] || systemctl disable --quiet --no-reload --now quorate-shutdown
   fi
   if grep -qsxF "setsid -f $lib/agent" /etc/rc.local; then
     sed -i --follow-symlinks "\\|^setsid -f $lib/agent\$|d" /etc/rc.local

@@ -46,7 +46,12 @@ fn the_tutorial_runs_and_uninstalling_leaves_nothing() {
     }
     assert!(hosts.sh(1, "quorate status").contains("ready 3/3"));
 
+    // While a share hangs, each reload of systemd takes 90 seconds.
+    let reloads = || hosts.sh(1, r"journalctl --sync; journalctl -b _PID=1 -o cat | grep -c '^Reloading\.'");
+    let reloads_before: u32 = reloads().parse().unwrap();
+
     as_admin("quorate host uninstall -f cluster.yaml --wipe --yes </dev/null");
+    assert_eq!(reloads().parse(), Ok(reloads_before + 1));
     assert_eq!(files(), ["", "", ""]);
     let left = "systemctl list-units --all --no-legend 'quorate*'; pgrep -x 'etcd|quorate' || true";
     assert_eq!(on_all(&hosts, left), ["", "", ""]);
