@@ -111,6 +111,33 @@ fn a_new_cluster_without_tls_gets_its_own_admin_password() {
 }
 
 #[test]
+fn a_new_cluster_that_starts_to_use_passwords_replaces_the_admin_from_the_backup() {
+    let without_tls = format!("{AUTH}, tls: {{client: {{mode: Disabled}}}}");
+    let user = app("app", "secret: {}");
+    let mut lost = Up::prepare(&binary(Minor::V3_6), 3);
+    lost.apply(&without_tls, &user);
+    lost.run();
+    wait(&lost, 1, "Enabled");
+    let store = lost.dir().join("store").display().to_string();
+    lost.succeed(&["backup", "--to", &store]);
+    assert_eq!(lost.interrupt(), Some(0));
+
+    let bootstrap = format!("bootstrap: {{from: {{store: {{url: {store}}}}}}}");
+    for spec in [SERVER_ONLY, &without_tls] {
+        let mut new = Up::prepare(&lost.binary, 3);
+        new.apply(&format!("{AUTH}, {bootstrap}"), &user);
+        new.run();
+        wait(&new, 1, "Enabled");
+        assert_eq!(password(&new, "login"), "", "certificates identify all clients");
+
+        new.apply(&format!("{spec}, {bootstrap}"), &user);
+        wait(&new, 2, "Enabled");
+        // The backup must log in as the admin user.
+        new.succeed(&["backup", "--to", &new.dir().join("store").display().to_string()]);
+    }
+}
+
+#[test]
 fn saved_credentials_keep_the_clients_of_a_lost_cluster_working() {
     let mut lost = Up::prepare(&binary(Minor::V3_6), 3);
     let user = app("app", "password: {}");

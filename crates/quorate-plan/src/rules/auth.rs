@@ -235,9 +235,7 @@ fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
         changes.extend(grant_role(store, user, ROOT.into()));
     }
 
-    // The operator may be logged in as the admin user, and must not delete that user.
-    let is_admin_in_use = store.enabled && has_role(store, ADMIN, ROOT);
-    if store.password_role.is_some() && !is_admin_in_use {
+    if store.password_role.is_some() && may_recreate_admin(store, world) {
         changes.extend(with_password(store, ADMIN, ROOT.into()));
     } else if trusts_imported_ca(world) && world.desired.auth == Some(true) {
         // Backups use this user instead of the shared client certificate.
@@ -248,6 +246,17 @@ fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
     }
 
     changes
+}
+
+/// Returns whether the admin user can be recreated without ending a login that works or locking out the operator.
+fn may_recreate_admin(store: &AuthStore, world: &World) -> bool {
+    if !passwords::admin_is_ready(store) {
+        return true;
+    }
+
+    // A cluster that needed no password can have an admin user whose password is lost, for example from a backup.
+    let uses_certificate = store.operator != ADMIN && !passwords::has_server_only_member(world);
+    uses_certificate && world.rejected_logins.contains(ADMIN)
 }
 
 /// Returns the users without a password that should get the `root` role now. A user whose roles an administrator has

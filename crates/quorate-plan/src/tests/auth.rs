@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::builder::*;
 use crate::{
     MemberName, Step, World,
-    auth::{AccessLevel, AuthChange, AuthStore, Permission, UserState},
+    auth::{ADMIN, AccessLevel, AuthChange, AuthStore, Permission, UserState},
     auth_changes, creations,
 };
 
@@ -102,6 +102,35 @@ fn users_are_recreated_for_a_password_and_the_operator_never_locks_itself_out() 
     {
         Arc::make_mut(world.auth.as_mut().unwrap()).password_role = Some(role.into());
         assert_eq!(settle(&mut world), format!("RoleAdd {admin}{user}"));
+    }
+}
+
+#[test]
+fn an_admin_with_a_lost_password_is_recreated_only_while_a_certificate_identifies_the_operator() {
+    let with_store = |world: World, edit: fn(&mut AuthStore)| {
+        world.with(|world| edit(Arc::make_mut(world.auth.as_mut().unwrap())))
+    };
+
+    let mut marked = with_store(enabled(), |store| store.password_role = Some("quorate::lost".into()));
+    settle(&mut marked);
+    marked.rejected_logins.insert(ADMIN.into());
+    let lost = with_store(marked.clone(), |store| store.password_role = Some("quorate::new".into()));
+
+    for (case, world, is_recreated) in [
+        ("the password is lost", lost.clone(), true),
+        ("no login has failed", lost.clone().with(|world| world.rejected_logins.clear()), false),
+        ("someone has changed the current password in etcd", marked, false),
+        (
+            "a member asks for no certificate",
+            lost.clone().change(1, |member| member.server_only = true),
+            false,
+        ),
+        ("there is no client TLS", with_store(lost, |store| store.operator = ADMIN.into()), false),
+    ] {
+        let changes = auth_changes(&world, ago(1));
+        for change in [AuthChange::UserDelete(ADMIN.into()), AuthChange::UserAddWithPassword(ADMIN.into())] {
+            assert_eq!(changes.contains(&change), is_recreated, "{case}: {changes:?}");
+        }
     }
 }
 
