@@ -11,7 +11,7 @@ use crate::{
     evidence::{self, Integrity},
     name::MemberName,
     quorum::quorum,
-    voters::{Voters, voters},
+    voters::{Voters, has_ready_member, voters},
     world::{Contents, Member, MemberListEntry, Membership, PlatformKind, World},
 };
 
@@ -102,9 +102,7 @@ pub fn losses(world: &World) -> Result<Losses, Refusal> {
     let Membership::Unknown { unconfirmed_members, .. } = &world.membership else {
         return Err(Refusal::Serving(cluster));
     };
-    // A single failed read of the member list does not prove an outage.
-    let mut reports = world.members.iter().filter_map(|member| member.report.as_ref());
-    if reports.any(|report| report.ready && Some(report.cluster_id) == world.record.cluster_id) {
+    if has_ready_member(world) {
         return Err(Refusal::Serving(cluster));
     }
     if world.record.open_join().is_some() {

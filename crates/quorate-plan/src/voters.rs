@@ -51,6 +51,12 @@ pub(crate) fn voters<'a>(world: &'a World, unconfirmed_members: &[MemberListEntr
     }
 }
 
+/// Returns whether a member has just served a linearizable read, so that a failed read of the member list proves no outage.
+pub(crate) fn has_ready_member(world: &World) -> bool {
+    let mut reports = world.members.iter().filter_map(|member| member.report.as_ref());
+    reports.any(|report| report.ready && Some(report.cluster_id) == world.record.cluster_id)
+}
+
 fn is_voter(member: &Member, unconfirmed_members: &[MemberListEntry]) -> bool {
     // A member with data counts even if its admission cannot be read.
     let is_only_reserved = member.admission.is_none() && member.data.is_absent();

@@ -189,7 +189,7 @@ fn clients_work_after_a_password_change_a_restore_and_a_recovery() {
     home.destroy_members(&Vec::from_iter(home.names().into_iter().filter(|name| *name != survivor)));
     home.wait_up_to("demo", "the loss is reported", LIMIT, |status| {
         status
-            .condition("QuorumLost")
+            .condition("Available")
             .is_some_and(|condition| condition.reason == "MajorityDataLost")
     });
     site.wait_for_user("ClusterNotReady");

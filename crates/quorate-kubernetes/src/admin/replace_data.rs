@@ -8,7 +8,7 @@ use quorate_plan::{
     reading::Reading,
     recovery::{Finding, Position, RecoveryInputs, Survivor, narrow},
     restore::{Losses, Refusal},
-    status::{ClusterStatus, ConditionType, LossesStatus, RestorePhase, quorum_serves},
+    status::{ClusterStatus, ConditionType, LossesStatus, Reason, RestorePhase, quorum_serves},
 };
 
 use super::{
@@ -89,6 +89,11 @@ fn check_recovery(cluster: &Cluster, status: &ClusterStatus) -> Result<LossesSta
     let message = status
         .get(ConditionType::QuorumLost)
         .map_or("no status yet", |condition| &condition.message);
+    // No member has data, or the processes that lost theirs are still running.
+    if status.reason(ConditionType::QuorumLost) == Some(Reason::MajorityDataLost) {
+        return Err(refusal(message));
+    }
+
     Err(refusal(&format!(
         "a quorum may still have its data ({message}); if nodes or volumes are permanently lost, delete those Nodes \
          or PVCs first"
@@ -146,7 +151,7 @@ mod tests {
     fn cluster(field: &str, value: Value) -> Cluster {
         let annotations = json!({ labels::REPLACE_DATA: r#"{"asked":"now","from":{"store":{}}}"# });
         let lost = json!({
-            "type": "QuorumLost", "status": "True", "reason": "MajorityDataLost", "message": "", "lastTransitionTime": "",
+            "type": "QuorumLost", "status": "True", "reason": "MajorityDataLost", "message": "no data", "lastTransitionTime": "",
         });
         serde_json::from_value(json!({
             "metadata": {"name": "demo", "annotations": annotations},
@@ -192,6 +197,9 @@ mod tests {
     #[test]
     fn survivors_are_not_guessed_if_the_status_has_no_losses() {
         let error = candidates(&cluster("losses", Value::Null), None).unwrap_err();
+        assert_eq!(error, "cannot recover EtcdCluster demo: no data");
+
+        let error = candidates(&cluster("conditions", json!([])), None).unwrap_err();
         assert!(error.contains("a quorum may still have its data"), "{error}");
     }
 

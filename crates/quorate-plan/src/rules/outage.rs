@@ -14,6 +14,7 @@ use crate::{
     quorum::quorum,
     restore, space,
     view::View,
+    voters::has_ready_member,
     world::{Member, MemberListEntry, Membership, PlatformKind, World},
 };
 
@@ -41,7 +42,7 @@ pub(crate) enum Outage {
     Down,
     /// No voter responds, but enough of them may be running. The cluster may well be serving its clients.
     Unreachable,
-    /// Enough voters may be running, but they are electing a leader or cannot reach each other.
+    /// Enough voters may be running, but they are electing a leader, cannot reach each other, or have only just stopped.
     NoLeader,
 }
 
@@ -67,7 +68,12 @@ pub(crate) fn kind(world: &World, voters: &Voters<'_>) -> Outage {
     };
 
     if voters.intact.len() < needed {
-        Outage::DataLost
+        // A recovery compares the survivors' revisions, which are final only once no member serves.
+        if has_ready_member(world) {
+            Outage::NoLeader
+        } else {
+            Outage::DataLost
+        }
     } else if maybe_running < smallest_quorum || needs_unreachable_machines {
         Outage::Down
     } else if voters.intact.iter().all(|member| member.supervised && member.report.is_none()) {

@@ -251,11 +251,12 @@ fn available(view: &View<'_>, is_confirmed: bool, lost: &Fact, was_forming: bool
     }
 
     match lost.status {
-        Some(true) => Fact::new(Available, false, lost.reason, lost.message.clone()),
+        // `MajorityDataLost` tells the administrator to recover, which is refused while a quorum responds.
+        Some(true) if !is_confirmed => Fact::new(Available, false, lost.reason, lost.message.clone()),
         Some(false) if lost.reason == Reason::Forming => {
             Fact::new(Available, false, lost.reason, lost.message.clone())
         }
-        Some(false) => {
+        Some(_) => {
             let message = format!("only {serving} of {} voters are serving", view.voters.len());
             Fact::new(Available, false, Reason::NoLeader, message)
         }

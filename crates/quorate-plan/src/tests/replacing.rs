@@ -69,6 +69,22 @@ fn a_recovery_is_refused_while_a_quorum_has_its_data() {
 }
 
 #[test]
+fn the_status_calls_for_a_recovery_only_when_one_is_accepted() {
+    // The members are queried before the member list, so the quorum can end between the two.
+    let last_report = cluster(3, 3).members[2].report.clone();
+    let ended_during_the_pass = majority_lost().change(3, |member| member.report.clone_from(&last_report));
+    let still_responds = cluster(3, 3).change(1, wiped).change(2, wiped);
+
+    for world in [ended_during_the_pass, still_responds] {
+        assert!(matches!(restore::losses(&world), Err(restore::Refusal::Serving(_))));
+        assert_eq!(world.condition("Available").reason, "NoLeader");
+    }
+
+    assert!(restore::losses(&majority_lost()).is_ok());
+    assert_eq!(majority_lost().condition("Available").reason, "MajorityDataLost");
+}
+
+#[test]
 fn a_database_without_its_log_is_a_candidate_but_no_part_of_a_quorum() {
     use crate::evidence::Integrity;
 

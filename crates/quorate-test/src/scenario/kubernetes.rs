@@ -129,8 +129,9 @@ impl Platform for TestNamespace {
         self.destroy_members(&names);
 
         self.wait("demo", "the loss of data is reported", |status| {
-            let lost = status.condition("QuorumLost");
-            status.leader.is_none() && lost.is_some_and(|lost| lost.reason == "MajorityDataLost")
+            status
+                .condition("Available")
+                .is_some_and(|available| available.reason == "MajorityDataLost")
         });
     }
 
