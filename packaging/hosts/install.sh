@@ -235,7 +235,8 @@ delete_state() {
   [ -d $dir ] || return 0
   cd $dir
   for member in members/*; do
-    [ -e "$member/member.yaml" ] || continue
+    # A member may have lost its record.
+    [ -e "$member/member.yaml" ] || [ -d "$member/data/member" ] || continue
     rm -rf "$member/data"
     rm -rf "$member"
   done

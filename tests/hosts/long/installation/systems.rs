@@ -106,6 +106,8 @@ fn other_builds_are_detected_and_uninstalling_keeps_the_users_files() {
          chown -R quorate: /var/lib/quorate/backups
          usermod --append --groups quorate nobody",
     );
+    // The data of a member without a record is deleted too.
+    hosts.sh(2, &format!("rm {MEMBERS}/*/member.yaml"));
     let left = || {
         hosts.sh(
             2,
@@ -130,7 +132,7 @@ fn other_builds_are_detected_and_uninstalling_keeps_the_users_files() {
         "/var/lib/quorate/members/lost+found",
     ];
     assert_eq!(left(), retained.join("\n"));
-    assert_eq!(hosts.sh(2, "cat /root/calls"), "disable --quiet --now quorate\ndaemon-reload");
+    assert_eq!(hosts.sh(2, "cat /root/calls"), "disable --quiet --no-reload --now quorate\ndaemon-reload");
     hosts.sh(2, "[ ! -e /etc/systemd/system/quorate.service ]; rm -r /run/systemd; ! id quorate");
     assert_eq!(
         (uninstall(&hosts), left()),
