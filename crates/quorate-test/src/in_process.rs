@@ -80,6 +80,8 @@ async fn until_data_exists(data: &Path) {
 }
 
 /// Reconciles until `done` returns true, and calls `then` after each step. Returns the last observed state.
+///
+/// Panics if no step succeeds for `limit`. A busy machine slows down every step, so all steps together may take five times as long.
 pub async fn drive(
     up: &Up,
     policy: Policy,
@@ -87,7 +89,8 @@ pub async fn drive(
     mut then: impl FnMut(&World, &Step, &Result<(), StepError>) -> AfterStep,
     mut done: impl FnMut(&World, &Decision) -> bool,
 ) -> World {
-    let deadline = Instant::now() + limit;
+    let start = Instant::now();
+    let mut last_step = start;
     let mut operator = reconciler(up, policy).await;
 
     loop {
@@ -97,13 +100,19 @@ pub async fn drive(
         if done(&world, &decision) {
             return world;
         }
-        assert!(Instant::now() < deadline, "timed out after {limit:?}: {} in {world:#?}", decision.reason());
+        assert!(
+            last_step.elapsed() < limit && start.elapsed() < 5 * limit,
+            "timed out after {:.0?}: {} in {world:#?}",
+            start.elapsed(),
+            decision.reason()
+        );
 
         let mut pause = Duration::from_millis(if decision.steps().is_empty() { 100 } else { 0 });
         for step in decision.steps() {
             let result = operator.execute(&world, step).await;
-            if let Err(error) = &result {
-                pause = error.pause();
+            match &result {
+                Ok(()) => last_step = Instant::now(),
+                Err(error) => pause = error.pause(),
             }
 
             match then(&world, step, &result) {
