@@ -22,7 +22,7 @@ use crate::{
     name::{MemberId, MemberName},
     step::Step,
     view::{ListedMember, View, confirmed_view},
-    world::{Deferral, Process, World, waited},
+    world::{Deferral, Member, Process, World, waited},
 };
 
 /// How long a member's previous address may be cached: twice the 30 s of AKS and kube-dns, because caches are layered.
@@ -30,7 +30,7 @@ const CACHE_LIMIT: Duration = Duration::from_secs(60);
 /// How long etcd may report a connection to a process that has exited: its read timeout of 5 s, and one failed dial.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Returns the members whose [`crate::Member::active_peers`] the next decision needs.
+/// Returns the members whose [`Member::active_peers`] the next decision needs.
 pub fn due(world: &World, now: Timestamp) -> Vec<MemberName> {
     let Some(view) = confirmed_view(world, now) else {
         return Vec::new();
@@ -200,10 +200,7 @@ fn followers<'v, 'a>(view: &'v View<'a>) -> impl Iterator<Item = &'v ListedMembe
 
 /// Returns whether a voter is about to enter service while both its address and that of another voter may be new.
 fn is_returning(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
-    let awaits_service = entry
-        .member
-        .is_some_and(|member| member.awaits_service && member.draining.is_none());
-    if !awaits_service || !is_new(view, entry) {
+    if !entry.member.is_some_and(Member::is_entering_service) || !is_new(view, entry) {
         return false;
     }
 

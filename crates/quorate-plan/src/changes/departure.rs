@@ -283,7 +283,13 @@ fn wait_for_other_members(
         return Some(wait_for_clients(operation, RECHECK_INTERVAL, reason));
     }
 
+    // A readiness gate that was held opens only at the end of a pass, however long ago the member was undrained.
+    let has_clients = entry.is_healthy(view.world) && leaving.draining.is_none() && !leaving.awaits_service;
     let ages = members().filter_map(|member| {
+        if has_clients && member.running() && member.is_entering_service() {
+            return Some((&member.name, Duration::ZERO));
+        }
+
         let counts_only_start = is_handover || member.closed.is_some();
         Some((&member.name, waited(back_since(member, counts_only_start)?, view.now)))
     });

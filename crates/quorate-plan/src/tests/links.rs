@@ -83,6 +83,20 @@ fn a_new_pod_enters_service_once_it_reaches_the_serving_voters() {
 }
 
 #[test]
+fn the_next_member_keeps_its_clients_until_a_held_pod_is_in_service() {
+    let connected = || restarting_leader(reaching(recreated(cluster(3, 3), 2, 3), 2, &[1, 3]));
+    connected().waits_for(&format!("waiting for clients to reconnect to {}", name(3)));
+    check([
+        ("the Pod is in service", connected().change(3, |member| member.awaits_service = false), "Drain 1"),
+        (
+            "the next member is not in service either",
+            connected().change(1, |member| member.awaits_service = true),
+            "Drain 1",
+        ),
+    ]);
+}
+
+#[test]
 fn only_serving_followers_are_reconnected() {
     let deferred = |active: &[u64]| {
         let deferral =

@@ -351,6 +351,11 @@ impl Member {
         matches!(self.process, Process::Running { .. })
     }
 
+    /// Returns whether the member's readiness gate is still closed, although the member is not drained.
+    pub(crate) fn is_entering_service(&self) -> bool {
+        self.awaits_service && self.draining.is_none()
+    }
+
     /// Returns whether a requested restart is still pending. A request dated in the future is ignored,
     /// because no restart could satisfy it.
     pub(crate) fn restart_due(&self, now: Timestamp) -> bool {
