@@ -209,13 +209,17 @@ impl Model {
             return;
         }
 
-        let held = decision
-            .operation()
-            .and_then(|operation| self.index(operation.member.as_ref()?));
-        if let Some(index) = held {
+        if let Some(index) = self.advised_replacement(decision.reason()) {
             self.members[index].replace_requested = true;
             self.trace_event(|| "edit: replace the member that is kept for inspection".into());
         }
+    }
+
+    /// Returns the index of the member that `advice` tells the administrator to replace.
+    pub fn advised_replacement(&self, advice: &str) -> Option<usize> {
+        self.members
+            .iter()
+            .position(|member| advice.contains(&format!("`quorate replace {}`", member.name)))
     }
 
     /// Returns the oldest version among the members.

@@ -148,13 +148,10 @@ impl Cell {
             }
         }
         let advice = self.check_status(model, false)?;
-        if let Some(member) = model
-            .members
-            .iter_mut()
-            .find(|member| advice.contains(&format!("`quorate replace {}`", member.name)))
+        if let Some(index) = model.advised_replacement(&advice)
             && model.rng.per_mille(500)
         {
-            member.replace_requested = true;
+            model.members[index].replace_requested = true;
             reconcile(model, DURATION / 4)?;
             require(voters(model, SimMember::running) >= running, KEEPS_VOTERS, || advice)?;
         }
