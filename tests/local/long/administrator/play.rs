@@ -318,9 +318,7 @@ impl Administrator {
         (0..300).try_for_each(|_| self.write())?;
         self.catch_up()?;
 
-        // As in docs/troubleshooting/data-inconsistency.md, because a new member may copy the leader's database.
-        self.production.move_leader(&leader)?;
-        self.production.succeed(&["replace", &leader, "--wait"])?;
+        self.production.replace_corrupt(&leader)?;
         self.catch_up()
     }
 

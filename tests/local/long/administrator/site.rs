@@ -270,13 +270,36 @@ impl Site {
         self.call_member(0, request)
     }
 
-    /// Transfers the leadership from this member to another.
-    pub fn move_leader(&mut self, from: &str) -> Checked {
-        let members = &self.ready.members;
-        let index = members.iter().position(|member| member.name == from).unwrap();
-        let other = members.iter().find(|member| member.name != from).unwrap();
-        let id = u64::from_str_radix(other.id.as_deref().unwrap(), 16).unwrap();
-        self.call_member(index, async |etcd| etcd.move_leader(id).await.map(drop))
+    /// Follows docs/troubleshooting/data-inconsistency.md. Quorate may find the divergence first, and then takes the same
+    /// steps by itself.
+    pub fn replace_corrupt(&mut self, name: &str) -> Checked {
+        // A new member may copy the leader's database.
+        self.move_leader(name)?;
+
+        let Err(failure) = self.succeed(&["replace", name, "--wait"]) else {
+            return Ok(());
+        };
+        let members = self.status().members;
+        let is_gone = !members.is_empty() && members.iter().all(|member| member.name != name);
+        if is_gone { self.settle().map(drop) } else { Err(failure) }
+    }
+
+    /// Transfers the leadership from this member to another, unless another member leads already.
+    fn move_leader(&mut self, from: &str) -> Checked {
+        Kind::NewClient.unless_within(HANG_TIMEOUT, || {
+            let status = self.status();
+            if status.leader.ok_or("the status names no leader")? != from {
+                return Ok(());
+            }
+
+            let leader = status.members.iter().find(|member| member.name == from).unwrap();
+            let other = status.members.iter().find(|member| member.name != from).unwrap();
+            let id = u64::from_str_radix(other.id.as_deref().unwrap(), 16).unwrap();
+            let credentials = Published::for_admin(&self.up.dir(), self.manifest.admin_logs_in());
+            self.admin
+                .call(&leader.client_url, &credentials, async |etcd| etcd.move_leader(id).await.map(drop))
+                .map_err(|error| format!("the administrator: {error}"))
+        })
     }
 
     fn call_member<T>(
