@@ -7,12 +7,21 @@ cache := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate
 # The build directory is outside the source tree, so that a fresh clone compiles only the changed crates.
 export CARGO_TARGET_DIR ?= $(cache)/target
 
+# ONLY=WORD limits a test target to the tests in tests/WORD, or else to those whose module or name contains the word.
+ifdef ONLY
+export QUORATE_TEST_FILTER := $(if $(wildcard tests/$(ONLY)/main.rs),binary,test)($(ONLY))
+endif
+# SEED=NUMBER repeats the random choices of a failed `make soak`.
+ifdef SEED
+export QUORATE_SEED := $(SEED)
+endif
+
 # Each recipe runs in a single strict shell and stops at the first failed command, even inside a pipeline.
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .ONESHELL:
 .DEFAULT_GOAL := help
-.PHONY: help demo test e2e gate test-all robustness lint bench crds deploy docs site image push package sbom rehearse tour setup
+.PHONY: help demo test e2e gate soak test-all robustness lint bench crds deploy docs site image push package sbom rehearse tour setup
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-10s  %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -34,11 +43,14 @@ e2e: setup ## test the main path of every feature on the Kubernetes of $KUBECONF
 gate: setup ## test every safety guarantee on all three platforms, as root; starts Docker and the test cluster
 	@exec .ci/run gate
 
+soak: setup ## test new seeds and a rotating part of the tests outside the gate, like `make gate`, for MINUTES=60
+	@exec .ci/run soak $(or $(MINUTES),60)
+
 test-all: setup ## run every test like `make gate`, or only SUITE=NAME of scripts/lib/suites.bash
 	@exec .ci/run all $(SUITE)
 
 robustness: setup ## check linearizability and watches during every operation with etcd's validator, or one with SCENARIO=NAME
-	@exec $(if $(SCENARIO),scripts/check/robustness $(SCENARIO),env QUORATE_TEST_FILTER='test(/^long::robustness::/)' scripts/test all machine nodes)
+	@exec $(if $(SCENARIO),scripts/check/robustness $(SCENARIO),env QUORATE_TEST_FILTER='test(/^robustness::/)' scripts/test all machine nodes)
 
 lint: setup ## check formatting, versions, clippy lints, dependencies, Python and shell scripts, workflows and alert rules
 	@cargo fmt --all --check

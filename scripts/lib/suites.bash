@@ -5,20 +5,19 @@
 tests_of[machine]='not binary(kubernetes)'
 
 # Kubernetes with the operator scaled to zero, because each test starts operators of its own.
-tests_of[no-operator]='binary(kubernetes) & test(/^long::(operator_faults|mixed_versions)::/)'
+tests_of[no-operator]='test(__no_operator)'
 
 # The test cluster with six more nodes in three zones, attachable disks and enforced NetworkPolicies.
-tests_of[nodes]='binary(kubernetes) & test(/^long::(cloud|drains|nodes|robustness)::/)'
+tests_of[nodes]='test(__nodes)'
 
 # The test cluster with an emulated node, which has cgroup v2 and systemd.
-tests_of[vm]='binary(kubernetes) & test(/^long::vm::/)'
+tests_of[vm]='test(__vm)'
 
 # The oldest supported Kubernetes, which repeats the main path.
-tests_of[oldest]='binary(kubernetes) & test(/^(long::oldest|lifecycle|rules|scenario|timelines|update_in_place|users)::/)'
+tests_of[oldest]='test(__oldest)'
 
 # Any Kubernetes with the operator installed.
-tests_of[kubernetes]="binary(kubernetes) - (${tests_of[no-operator]}) - (${tests_of[nodes]}) - (${tests_of[vm]})
-  - test(/^long::oldest::/)"
+tests_of[kubernetes]='binary(kubernetes) - test(__no_operator) - test(__nodes) - test(__vm)'
 
 kubectl() { "$(type -P kubectl || echo "$cache/bin/kubectl")" --namespace quorate-system "$@"; }
 
@@ -47,8 +46,18 @@ add_nodes() { # LAST_NUMBER
   TAINT=added=yes:NoSchedule tests/cluster/nodes up "$1" && tests/cluster/nodes load "$work/images/quorate.tar"
 }
 
+require_version() { # MINOR : checks the API server and every kubelet
+  local versions
+  versions=$(kubectl get --raw /version | grep -F '"gitVersion"' &&
+    kubectl get nodes --output='jsonpath={range .items[*]}{.status.nodeInfo.kubeletVersion}{"\n"}{end}') || return
+  if grep -vF "v$1." <<<"$versions" >&2; then
+    echo "error: this suite needs Kubernetes $1" >&2
+    return 1
+  fi
+}
+
 set_up() { # SUITE
-  # On Kubernetes, only long tests run etcd's programs on this machine.
+  # On Kubernetes, no quick test runs etcd's programs on this machine.
   if [ "$1" = machine ] || [ "$level" != quick ]; then
     QUORATE_TEST_ETCD=$(scripts/testbed/install-etcd) || return
     export QUORATE_TEST_ETCD
@@ -58,6 +67,7 @@ set_up() { # SUITE
   case $1 in
     no-operator) stop_operator ;;
     nodes) add_nodes 7 && tests/cluster/disks up && tests/cluster/cluster policies on ;;
+    oldest) require_version 1.33 ;;
     vm) add_nodes 3 && tests/cluster/vm up ;;
   esac
 }

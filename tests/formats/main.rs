@@ -12,13 +12,11 @@
     reason = "tests report failure by panicking"
 )]
 #![allow(unreachable_pub, reason = "a binary exports nothing")]
-#![cfg_attr(not(feature = "long"), allow(dead_code, reason = "the long tests use more of the helpers"))]
 
 mod added_fields;
 mod backups;
 mod cluster_dir;
 mod kubernetes;
-#[cfg(feature = "long")]
 mod long;
 mod registrator;
 mod rejection;

@@ -10,7 +10,6 @@
 #![allow(unreachable_pub, reason = "a binary exports nothing")]
 
 mod cleanup;
-#[cfg(feature = "long")]
 mod long;
 mod planned;
 mod scenario;

@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_test::{kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace, load::RATE};
+use quorate_test::{kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace, load::RATE, tag};
 
 use crate::{endpoints::EndpointWatch, load_report::planned};
 
+#[tag(oldest, write_load)]
 #[test]
 fn a_cluster_is_created_scaled_and_deleted() {
     let namespace = TestNamespace::new("quorate-life");

@@ -2,7 +2,7 @@
 
 use kube::ResourceExt;
 use quorate_plan::status::ClusterStatus;
-use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::RATE};
+use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::RATE, tag};
 
 use crate::{consistency::assert_one_state, load_report::unplanned};
 
@@ -15,6 +15,7 @@ pub fn all_ready(name: &str, present: bool) -> impl Fn(&ClusterStatus) -> bool {
     }
 }
 
+#[tag(alone)]
 #[test]
 fn a_deleted_pod_is_recreated_with_its_data() {
     let namespace = TestNamespace::with_cluster("quorate-pod", 3);
@@ -35,6 +36,7 @@ fn a_deleted_pod_is_recreated_with_its_data() {
     }
 }
 
+#[tag(write_load)]
 #[test]
 fn a_member_whose_volume_is_lost_is_replaced() {
     let namespace = TestNamespace::with_cluster("quorate-volume", 3);

@@ -9,7 +9,6 @@
     reason = "tests report failure by panicking"
 )]
 #![allow(unreachable_pub, reason = "a binary exports nothing")]
-#![cfg_attr(not(feature = "long"), allow(dead_code, reason = "the long tests use more of the helpers"))]
 
 mod admission;
 mod adoption;
@@ -25,7 +24,6 @@ mod join;
 mod lease;
 mod lifecycle;
 mod load_report;
-#[cfg(feature = "long")]
 mod long;
 mod loss;
 mod maintenance;

@@ -1,7 +1,7 @@
 //! Planned moves on one node: a successor joins first, costs nothing if it cannot start, and displaces its
 //! predecessor only if it needs that member's room.
 
-use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::RATE, voters::VoterWatch};
+use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::RATE, tag, voters::VoterWatch};
 
 use crate::{
     load_report::planned,
@@ -28,6 +28,7 @@ pub fn wait_for_progress(namespace: &TestNamespace, expected: &[&str]) {
     });
 }
 
+#[tag(write_load)]
 #[test]
 fn storage_is_added_later_with_a_mistyped_class_and_then_shrinks() {
     let namespace = TestNamespace::with_cluster("quorate-later", 3);

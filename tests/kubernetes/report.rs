@@ -9,6 +9,7 @@ use quorate_test::{
     kubernetes::namespace::{TestNamespace, secret},
     load::connect_with,
     report::{ALWAYS_SLOW, INVALID, MARK, Report, Secrets, USER, spec},
+    tag,
     up::command,
 };
 use serde_json::{Value, json};
@@ -57,6 +58,7 @@ fn restrict(namespace: &TestNamespace, path: &Path) {
     fs::write(path, config.to_string()).unwrap();
 }
 
+#[tag(alone)]
 #[test]
 fn a_report_has_no_secrets_and_survives_failures() {
     let namespace = TestNamespace::new("quorate-report");
@@ -123,6 +125,7 @@ fn a_report_has_no_secrets_and_survives_failures() {
     }
 }
 
+#[tag(alone)]
 #[test]
 fn a_report_has_the_log_of_a_crash_without_secrets() {
     // The members of a new cluster keep crashing, because they have no configuration to return to.

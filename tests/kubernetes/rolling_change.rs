@@ -8,6 +8,7 @@ use quorate_test::{
     etcd::wait_until,
     kubernetes::namespace::{IN_PLAIN_TEXT, TestNamespace},
     load::RATE,
+    tag,
 };
 
 use crate::load_report::planned;
@@ -115,6 +116,7 @@ fn restarts_skip_the_initial_check_unless_it_is_required(namespace: &TestNamespa
     });
 }
 
+#[tag(write_load)]
 #[test]
 fn members_restart_one_at_a_time_and_a_bad_update_stops_at_one_member() {
     let namespace = TestNamespace::with_cluster("quorate-again", 3);

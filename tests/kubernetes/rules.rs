@@ -9,6 +9,7 @@ use quorate_test::{
     cases::{self, Case, ValidationResult},
     kubectl::{Namespace, TIMEOUT_FLAG, WAIT_TIMEOUT},
     kubernetes::namespace::runtime,
+    tag,
 };
 use quorate_util::yaml;
 use serde_json::Value;
@@ -19,6 +20,7 @@ const PAUSED: &str = "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetad
     spec: {size: 3, paused: true, tls: {peer: {mode: Disabled}, client: {mode: Disabled}}}\n";
 const DEMO: &str = include_str!("../../examples/demo.yaml");
 
+#[tag(oldest)]
 #[test]
 fn the_api_server_agrees_with_every_validation_case() {
     let namespace = Namespace::create("quorate-e2e-rules");
@@ -103,6 +105,7 @@ fn paused(spec: &str) -> String {
     }
 }
 
+#[tag(oldest)]
 #[test]
 fn an_existing_cluster_may_keep_a_version_that_is_rejected_for_new_clusters() {
     let namespace = Namespace::create("quorate-e2e-kept");
@@ -158,6 +161,7 @@ fn an_existing_cluster_may_keep_a_version_that_is_rejected_for_new_clusters() {
     namespace.must(&["delete", "crd", kind], "");
 }
 
+#[tag(oldest)]
 #[test]
 fn scaling_follows_the_rules() {
     let namespace = Namespace::create("quorate-e2e-scale");
@@ -170,6 +174,7 @@ fn scaling_follows_the_rules() {
     assert_eq!(namespace.must(&size, ""), "5");
 }
 
+#[tag(oldest)]
 #[test]
 fn kubectl_shows_the_status_columns_and_explains_the_fields() {
     let namespace = Namespace::create("quorate-e2e-columns");
@@ -222,6 +227,7 @@ fn kubectl_shows_the_status_columns_and_explains_the_fields() {
     }
 }
 
+#[tag(oldest)]
 #[test]
 fn the_api_server_stores_a_status_unchanged() {
     let namespace = Namespace::create("quorate-e2e-status");

@@ -5,6 +5,7 @@ use quorate_plan::status::{ClusterStatus, ConditionType, Reason};
 use quorate_test::{
     SECONDS,
     kubernetes::{PVC, namespace::TestNamespace},
+    tag,
 };
 
 use crate::{
@@ -65,6 +66,7 @@ pub fn has_range(status: &ClusterStatus) -> bool {
     status.backup.as_ref().is_some_and(|backup| backup.restorable.is_some())
 }
 
+#[tag(oldest)]
 #[test]
 fn one_manifest_starts_empty_and_restores_the_last_write_after_a_disaster() {
     let namespace = TestNamespace::new("quorate-gitops");
@@ -107,6 +109,7 @@ fn one_manifest_starts_empty_and_restores_the_last_write_after_a_disaster() {
     assert_eq!(etcdctl(&namespace, &["get", "last", "--print-value-only"]), "kept");
 }
 
+#[tag(oldest)]
 #[test]
 fn an_unset_version_follows_the_backup() {
     let namespace = TestNamespace::new("quorate-follow");

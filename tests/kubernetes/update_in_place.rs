@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
-use quorate_test::{kubernetes::namespace::TestNamespace, load::RATE};
+use quorate_test::{kubernetes::namespace::TestNamespace, load::RATE, tag};
 
 use crate::load_report::planned;
 
@@ -33,6 +33,7 @@ pub fn memory(pod: &Pod) -> Option<String> {
     Some(status.resources.as_ref()?.limits.as_ref()?.get("memory")?.0.clone())
 }
 
+#[tag(oldest, write_load)]
 #[test]
 fn labels_and_resources_change_in_place_and_an_invalid_label_stops_at_one_member() {
     let namespace = TestNamespace::new("quorate-soft");

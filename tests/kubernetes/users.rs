@@ -5,6 +5,7 @@ use std::{fs, time::Duration};
 use quorate_test::{
     kubernetes::namespace::{TestNamespace, secret},
     load::connect_with,
+    tag,
     users::{refused, user},
 };
 
@@ -42,6 +43,7 @@ fn client<'n>(home: &'n TestNamespace, of: &TestNamespace) -> impl Fn(&str) -> b
     }
 }
 
+#[tag(oldest)]
 #[test]
 fn user_access_is_granted_and_revoked_across_an_upgrade() {
     let [home, other] = ["quorate-users", "quorate-guest"].map(TestNamespace::new);
@@ -85,6 +87,7 @@ fn user_access_is_granted_and_revoked_across_an_upgrade() {
     assert!(member.err.contains("permission denied"), "a member must not have a role: {}", member.err);
 }
 
+#[tag(oldest)]
 #[test]
 fn credentials_need_a_mode_and_each_creation_has_a_new_password() {
     let home = TestNamespace::with_cluster("quorate-unenforced", 3);

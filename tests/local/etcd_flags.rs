@@ -9,7 +9,10 @@ use quorate_plan::{
     options::{AllowedValues, LOG_LEVELS, MAX_REQUEST_BYTES, MIN_REQUEST_BYTES, OPTIONS, refused_flag},
     version::Minor,
 };
-use quorate_test::etcd::{Binary, Etcd, binary, wait_until};
+use quorate_test::{
+    etcd::{Binary, Etcd, binary, wait_until},
+    tag,
+};
 use serde_json::Value;
 
 /// A member with every option set starts, becomes ready, logs to the configured file and rotates it.
@@ -289,6 +292,7 @@ fn documented(binary: &Binary) -> BTreeSet<String> {
         .collect()
 }
 
+#[tag(soak)]
 #[test]
 fn v3_5_starts_with_everything() {
     starts_with_everything(Minor::V3_5, &[("experimental-compact-hash-check-enabled", "true")]);
@@ -312,11 +316,13 @@ fn v3_6_starts_with_old_spellings() {
     );
 }
 
+#[tag(soak)]
 #[test]
 fn v3_7_starts_with_everything() {
     starts_with_everything(Minor::V3_7, &[("feature-gates", "CompactHashCheck=true"), ("max-learners", "1")]);
 }
 
+#[tag(soak)]
 #[test]
 fn v3_5_reads_every_option() {
     reads_every_option(Minor::V3_5);
@@ -327,11 +333,13 @@ fn v3_6_reads_every_option() {
     reads_every_option(Minor::V3_6);
 }
 
+#[tag(soak)]
 #[test]
 fn v3_7_reads_every_option() {
     reads_every_option(Minor::V3_7);
 }
 
+#[tag(soak)]
 #[test]
 fn v3_5_accepts_the_expected_flag_names() {
     accepts_the_expected_flag_names(Minor::V3_5);
@@ -342,11 +350,13 @@ fn v3_6_accepts_the_expected_flag_names() {
     accepts_the_expected_flag_names(Minor::V3_6);
 }
 
+#[tag(soak)]
 #[test]
 fn v3_7_accepts_the_expected_flag_names() {
     accepts_the_expected_flag_names(Minor::V3_7);
 }
 
+#[tag(soak)]
 #[test]
 fn v3_5_serves_at_every_log_level() {
     serves_at_every_log_level(Minor::V3_5);
@@ -357,11 +367,13 @@ fn v3_6_serves_at_every_log_level() {
     serves_at_every_log_level(Minor::V3_6);
 }
 
+#[tag(soak)]
 #[test]
 fn v3_7_serves_at_every_log_level() {
     serves_at_every_log_level(Minor::V3_7);
 }
 
+#[tag(soak)]
 #[test]
 fn v3_5_enforces_the_request_size_limit() {
     enforces_the_request_size_limit(Minor::V3_5);
@@ -372,11 +384,13 @@ fn v3_6_enforces_the_request_size_limit() {
     enforces_the_request_size_limit(Minor::V3_6);
 }
 
+#[tag(soak)]
 #[test]
 fn v3_7_enforces_the_request_size_limit() {
     enforces_the_request_size_limit(Minor::V3_7);
 }
 
+#[tag(soak)]
 #[test]
 fn v3_5_skips_a_disabled_initial_check() {
     skips_a_disabled_initial_check(Minor::V3_5);
@@ -387,6 +401,7 @@ fn v3_6_skips_a_disabled_initial_check() {
     skips_a_disabled_initial_check(Minor::V3_6);
 }
 
+#[tag(soak)]
 #[test]
 fn v3_7_skips_a_disabled_initial_check() {
     skips_a_disabled_initial_check(Minor::V3_7);

@@ -17,6 +17,7 @@ use quorate_test::{
     corruption::page_size,
     etcd::{Cluster, binary},
     in_process::runtime,
+    tag,
 };
 use rustix::process::Signal;
 
@@ -24,6 +25,7 @@ const DATABASE: &str = "member/snap/db";
 const SEGMENT: &str = "member/wal/0000000000000000-0000000000000000.wal";
 const SECTOR: usize = 512;
 
+#[tag(soak)]
 #[test]
 fn the_files_of_etcd_3_5() {
     fuzz(Minor::V3_5);
@@ -34,6 +36,7 @@ fn the_files_of_etcd_3_6() {
     fuzz(Minor::V3_6);
 }
 
+#[tag(soak)]
 #[test]
 fn the_files_of_etcd_3_7() {
     fuzz(Minor::V3_7);

@@ -52,7 +52,10 @@ fn assert_undisturbed(load: Load) {
     assert_eq!(outcome.rejected, 0, "{outcome}");
 }
 
-quorate_test::test_each_version!(clients_write_watch_and_hold_leases_all_the_time);
+quorate_test::test_versions!(
+    clients_write_watch_and_hold_leases_all_the_time:
+    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+);
 
 fn clients_write_watch_and_hold_leases_all_the_time(minor: Minor) {
     let mut old = Cluster::start(&binary(minor), 3, &[]);

@@ -8,7 +8,6 @@
     reason = "tests report failure by panicking"
 )]
 #![allow(unreachable_pub, reason = "a binary exports nothing")]
-#![cfg_attr(not(feature = "long"), allow(dead_code, reason = "the long tests use more of the helpers"))]
 
 mod adoption;
 mod backup;
@@ -26,7 +25,6 @@ mod guard;
 mod isolation;
 mod join;
 mod keys;
-#[cfg(feature = "long")]
 mod long;
 mod maintenance;
 mod observability;

@@ -55,7 +55,10 @@ pub fn wait_for_writes(up: &Up) {
     with_client(up, async |mut client| client.put("again", "yes", None).await.unwrap());
 }
 
-quorate_test::test_each_version!(a_database_full_of_history_recovers_automatically);
+quorate_test::test_versions!(
+    a_database_full_of_history_recovers_automatically:
+    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+);
 
 fn a_database_full_of_history_recovers_automatically(minor: Minor) {
     let fields = format!(
@@ -82,7 +85,10 @@ fn a_database_full_of_history_recovers_automatically(minor: Minor) {
     );
 }
 
-quorate_test::test_each_version!(a_cluster_wakes_with_the_same_members_and_data);
+quorate_test::test_versions!(
+    a_cluster_wakes_with_the_same_members_and_data:
+    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+);
 
 fn a_cluster_wakes_with_the_same_members_and_data(minor: Minor) {
     let mut up = start(minor, "");

@@ -7,6 +7,7 @@ use quorate_plan::{status::ClusterStatus, version::Minor};
 use quorate_test::{
     etcd::binary,
     load::{Load, RATE},
+    tag,
     up::Up,
 };
 use rustix::process::Signal;
@@ -75,12 +76,14 @@ fn a_stopped_leader_is_replaced_when_its_directory_is_deleted() {
     lose_data(Minor::V3_6, Fault::LeaderDown);
 }
 
+#[tag(soak)]
 #[test]
 fn members_with_deleted_directories_are_replaced_on_3_5() {
     lose_data(Minor::V3_5, Fault::LeaderRunning);
     lose_data(Minor::V3_5, Fault::FollowerDown);
 }
 
+#[tag(soak)]
 #[test]
 fn members_with_deleted_directories_are_replaced_on_3_7() {
     lose_data(Minor::V3_7, Fault::LeaderRunning);

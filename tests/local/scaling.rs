@@ -8,9 +8,11 @@ use quorate_test::{
     etcd::binary,
     leader::lead_by_youngest,
     load::{Load, RATE},
+    tag,
     up::Up,
 };
 
+#[tag(soak)]
 #[test]
 fn from_3_to_5_to_3_to_7_to_3_on_3_5() {
     up_and_down(Minor::V3_5);
@@ -21,6 +23,7 @@ fn from_3_to_5_to_3_to_7_to_3_on_3_6() {
     up_and_down(Minor::V3_6);
 }
 
+#[tag(soak)]
 #[test]
 fn from_3_to_5_to_3_to_7_to_3_on_3_7() {
     up_and_down(Minor::V3_7);

@@ -47,7 +47,10 @@ fn wait(up: &Up, generation: i64, reason: &str) {
     });
 }
 
-quorate_test::test_each_version!(a_user_has_its_permissions_until_it_is_deleted);
+quorate_test::test_versions!(
+    a_user_has_its_permissions_until_it_is_deleted:
+    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+);
 
 fn a_user_has_its_permissions_until_it_is_deleted(minor: Minor) {
     let mut up = Up::prepare(&binary(minor), 3);
@@ -116,7 +119,10 @@ fn a_user_has_its_permissions_until_it_is_deleted(minor: Minor) {
     assert_eq!(load.finish().lost, 0);
 }
 
-quorate_test::test_each_version!(without_tls_users_have_passwords_and_the_cluster_is_still_managed: v3_5 V3_5, v3_7 V3_7);
+quorate_test::test_versions!(
+    without_tls_users_have_passwords_and_the_cluster_is_still_managed:
+    #[tag(soak)] V3_5, #[tag(soak)] V3_7
+);
 
 pub fn without_tls_users_have_passwords_and_the_cluster_is_still_managed(minor: Minor) {
     let mut up = Up::prepare(&binary(minor), 3);

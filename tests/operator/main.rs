@@ -8,12 +8,10 @@
     reason = "tests report failure by panicking"
 )]
 #![allow(unreachable_pub, reason = "a binary exports nothing")]
-#![cfg_attr(not(feature = "long"), allow(dead_code, reason = "the long tests use more of the helpers"))]
 
 mod chart;
 mod crds;
 mod leader_election;
-#[cfg(feature = "long")]
 mod long;
 mod render;
 mod validation;

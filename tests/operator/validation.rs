@@ -9,6 +9,7 @@ use quorate_plan::options::REFUSED_FLAGS;
 use quorate_test::{
     cases::{self, Case, ValidationResult},
     crd::Crd,
+    tag,
 };
 use quorate_util::yaml;
 use serde_json::Value;
@@ -16,11 +17,13 @@ use serde_json::Value;
 /// Validation errors. Empty if the spec was accepted.
 type Errors = Vec<String>;
 
+#[tag(heavy)]
 #[test]
 fn quorates_validation_gives_the_expected_verdicts() {
     check_all_cases(quorate_verdict, |_| true);
 }
 
+#[tag(heavy)]
 #[test]
 fn the_crd_gives_the_expected_verdicts() {
     let crd = Crd::new();
@@ -30,6 +33,7 @@ fn the_crd_gives_the_expected_verdicts() {
     );
 }
 
+#[tag(heavy)]
 #[test]
 fn every_crd_rule_rejects_some_case() {
     let crd = Crd::new();
@@ -45,6 +49,7 @@ fn every_crd_rule_rejects_some_case() {
     assert!(silent.is_empty(), "no case is refused with: {silent:#?}");
 }
 
+#[tag(heavy)]
 #[test]
 fn a_cluster_cannot_be_renamed() {
     let spec = manifest::read(&sample("one", "{size: 3}")).unwrap().spec;
@@ -63,6 +68,7 @@ fn a_cluster_cannot_be_renamed() {
     assert!(error.iter().any(|message| message.contains("metadata.name cannot be changed")), "{error:?}");
 }
 
+#[tag(heavy)]
 #[test]
 fn a_volume_size_that_was_not_applied_can_be_reverted() {
     let object = |size: &str, reason: &str| {
@@ -83,6 +89,7 @@ fn a_volume_size_that_was_not_applied_can_be_reverted() {
     assert!(error.concat().contains("a volume cannot shrink"), "{error:?}");
 }
 
+#[tag(heavy)]
 #[test]
 fn all_problems_are_found_at_once() {
     let text =
@@ -101,6 +108,7 @@ fn all_problems_are_found_at_once() {
     assert_eq!(fields, expected);
 }
 
+#[tag(heavy)]
 #[test]
 fn an_accepted_spec_converts_to_the_desired_state() {
     let spec = "{size: 5, version: 3.5.37, paused: true, bootstrap: {token: t}, etcd: {quotaBackendBytes: 0, \
@@ -123,6 +131,7 @@ fn an_accepted_spec_converts_to_the_desired_state() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
+    #[tag(heavy)]
     #[test]
     fn both_agree_on_random_changes(before in any_spec(), after in any_spec()) {
         let definition = Crd::shared();

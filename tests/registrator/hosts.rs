@@ -16,6 +16,8 @@ use quorate_test::registrator::{
 use rustix::fs::{Mode, OFlags};
 use serde_json::json;
 
+use quorate_test::tag;
+
 use crate::{
     address::container,
     cases::settings,
@@ -74,6 +76,7 @@ async fn a_stale_docker_socket_makes_the_registrator_exit() {
     assert_eq!(stage.keys().await, [key("web")]);
 }
 
+#[tag(default_route)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_address_of_a_container_is_not_mistaken_for_the_host_address() {
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();

@@ -9,7 +9,6 @@
     reason = "tests report failure by panicking"
 )]
 #![allow(unreachable_pub, reason = "a binary exports nothing")]
-#![cfg_attr(not(feature = "long"), allow(dead_code, reason = "the long tests use more of the helpers"))]
 
 mod address;
 mod cases;
@@ -21,7 +20,6 @@ mod hostile;
 mod hosts;
 mod inspection;
 mod lifecycle;
-#[cfg(feature = "long")]
 mod long;
 mod metadata;
 mod ownership;

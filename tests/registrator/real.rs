@@ -8,7 +8,7 @@ use std::{
 };
 
 use quorate_plan::version::Minor;
-use quorate_test::{etcd::binary, registrator::eventually};
+use quorate_test::{etcd::binary, registrator::eventually, tag};
 
 use crate::scenarios::Preview;
 
@@ -83,6 +83,7 @@ impl Drop for DualStack {
     }
 }
 
+#[tag(docker)]
 #[tokio::test(flavor = "multi_thread")]
 async fn every_registered_address_accepts_connections() {
     let prefix = format!("quorate-family-{}-", std::process::id());

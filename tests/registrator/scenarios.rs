@@ -10,6 +10,8 @@ use quorate_test::registrator::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use quorate_test::tag;
+
 use crate::lifecycle::{Fixture, key};
 
 /// The result of a `-dry-run`.
@@ -193,6 +195,7 @@ fn namespace(interface: &str, address: &str) -> Vec<String> {
     .into()
 }
 
+#[tag(root)]
 #[tokio::test(flavor = "multi_thread")]
 async fn in_a_namespace_only_addresses_that_other_hosts_reach_are_detected() {
     let docker = Docker::new();

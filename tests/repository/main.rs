@@ -16,7 +16,6 @@ mod exit_codes;
 mod features;
 mod images;
 mod layout;
-#[cfg(feature = "long")]
 mod long;
 mod noise;
 mod purity;

@@ -3,7 +3,7 @@
 
 use std::{fs, process::Command};
 
-use quorate_test::{source, tree};
+use quorate_test::{source, tag, tree};
 
 /// The attribute that declares a module and its submodules pure.
 const PURE: &str =
@@ -61,6 +61,7 @@ fn pure_modules_use_no_crate_with_side_effects() {
     assert!(found.is_empty(), "not pure:\n{}", found.join("\n"));
 }
 
+#[tag(programs)]
 #[test]
 fn clippy_rejects_side_effects_only_in_pure_modules() {
     let calls = [
@@ -75,6 +76,7 @@ fn clippy_rejects_side_effects_only_in_pure_modules() {
     assert_rejected("crates/quorate-plan", PURE, &calls);
 }
 
+#[tag(programs)]
 #[test]
 fn clippy_rejects_hidden_errors_where_members_are_observed() {
     const CAREFUL: &str = "#![deny(clippy::disallowed_methods)]";

@@ -1,7 +1,7 @@
 //! The README's quick start is safe to paste. Docker, kind, Helm and kubectl are stubs that log their calls. The
 //! module `first_hour` runs the same block on a real Kubernetes.
 
-use quorate_test::tree;
+use quorate_test::{tag, tree};
 
 use crate::checkout::Checkout;
 
@@ -66,6 +66,7 @@ fn nothing_runs_after_an_error() {
     }
 }
 
+#[tag(programs)]
 #[test]
 fn a_clone_on_windows_has_unix_line_endings() {
     let checkout = Checkout::new(&[".gitattributes", "scripts/build/binaries"]);

@@ -2,7 +2,10 @@
 
 use std::{fs, process::Command};
 
-use quorate_test::tree::{self, output_text, run};
+use quorate_test::{
+    tag,
+    tree::{self, output_text, run},
+};
 use quorate_util::yaml;
 use serde_json::{Value, json};
 
@@ -11,6 +14,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const PLATFORMS: [(&str, &str); 4] =
     [("darwin", "amd64"), ("darwin", "arm64"), ("linux", "amd64"), ("linux", "arm64")];
 
+#[tag(go_tools)]
 #[test]
 fn the_charts_and_the_krew_manifest_link_to_the_repository() {
     let dir = tempfile::tempdir().unwrap();

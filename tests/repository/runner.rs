@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_test::{output::assert_contains_all, tree};
+use quorate_test::{output::assert_contains_all, tag, tree};
 
 use crate::checkout::Checkout;
 
@@ -85,6 +85,7 @@ setsid --fork sleep 600
 setsid --fork env -i bash -c 'echo "${0#*=}" >"$1"; kill -STOP $$' "--data-dir=$TMPDIR/" ~/started
 sleep 600"#;
 
+#[tag(programs)]
 #[test]
 fn an_interrupted_make_test_leaves_nothing_running() {
     let checkout = checkout();
@@ -104,6 +105,7 @@ fn an_interrupted_make_test_leaves_nothing_running() {
     }
 }
 
+#[tag(programs)]
 #[test]
 fn the_progress_of_the_compiler_reaches_a_pipe_at_once() {
     checkout().run(
@@ -113,6 +115,7 @@ fn the_progress_of_the_compiler_reaches_a_pipe_at_once() {
     );
 }
 
+#[tag(programs)]
 #[test]
 fn a_failure_fails_the_run_but_stops_no_other_test() {
     let checkout = checkout();
@@ -130,6 +133,7 @@ fn a_failure_fails_the_run_but_stops_no_other_test() {
     assert_eq!(reports, "target/nextest/all/kubernetes.xml:1, target/nextest/all/machine.xml:4");
 }
 
+#[tag(programs)]
 #[test]
 fn a_failed_setup_is_undone_and_fails_the_run() {
     let command = "ON_set_up='[ $1 = machine ]' scripts/test quick kubernetes machine";
@@ -140,6 +144,7 @@ fn a_failed_setup_is_undone_and_fails_the_run() {
     );
 }
 
+#[tag(programs)]
 #[test]
 fn a_skipped_test_is_named_and_fails_the_run_if_skips_are_forbidden() {
     let checkout = checkout();
@@ -155,6 +160,7 @@ fn a_skipped_test_is_named_and_fails_the_run_if_skips_are_forbidden() {
     assert_eq!(code, "1");
 }
 
+#[tag(programs)]
 #[test]
 fn a_run_without_tests_fails() {
     let checkout = checkout();
@@ -164,6 +170,7 @@ fn a_run_without_tests_fails() {
     assert_eq!(run(&checkout, "scripts/test all"), ["2", "", ""]);
 }
 
+#[tag(programs)]
 #[test]
 fn only_what_was_asked_for_is_compiled_and_run() {
     let checkout = checkout();

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate_test::tree;
+use quorate_test::{tag, tree};
 use quorate_util::yaml;
 use serde_json::Value;
 
@@ -55,6 +55,7 @@ fn a_test_or_the_rehearsal_runs_every_step_for_linux() {
     assert_eq!(untested, ["scripts/build/macos build target/build/${{ matrix.arch }}/assets"]);
 }
 
+#[tag(programs)]
 #[test]
 fn a_runner_gets_the_oldest_rust_and_trusts_the_checkout() {
     let checkout = Checkout::new(&["scripts/ci/run-step"]);
@@ -112,6 +113,7 @@ fn what_was_pushed_is_signed_and_announced() {
     assert_eq!(output, expected.join(", "));
 }
 
+#[tag(programs)]
 #[test]
 fn etcd_is_installed_from_the_release_archive_of_each_runner() {
     for (os, cpu, platform) in [

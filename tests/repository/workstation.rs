@@ -1,7 +1,10 @@
 //! `scripts/testbed/run-as-workstation` under sudo, where the binaries are below the home of another user.
 
+use quorate_test::tag;
+
 use crate::checkout::Checkout;
 
+#[tag(root, ordinary_user)]
 #[test]
 fn a_binary_runs_without_capabilities_below_a_closed_home() {
     let output = Checkout::new(&["scripts/testbed/run-as-workstation", "scripts/testbed/run-with-open-home"]).run(

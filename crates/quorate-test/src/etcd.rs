@@ -38,7 +38,7 @@ pub fn binary(minor: Minor) -> Binary {
     })
 }
 
-/// Returns the etcd that the oldest stored clusters run. Only long tests use it, so that `make test` need not fetch it.
+/// Returns the etcd that the oldest stored clusters run. Its tests have the tag `former_etcd`.
 pub fn former_default() -> Binary {
     let output = tree::output_text(&tree::run(&tree::path("scripts/etcd"), &["3.6.16"])).unwrap();
     let path = PathBuf::from(output.trim());
@@ -334,18 +334,18 @@ impl Cluster {
     }
 }
 
-/// Defines the tests `name::v3_5`, `name::v3_6` and `name::v3_7`, which call the function `name` with a minor version.
+/// Defines a test for each listed minor version, which calls the function `name` with that version.
+///
+/// `test_versions!(name: V3_6, #[tag(soak)] V3_7)` defines `name::V3_6`, and `name::V3_7` at the level `soak`.
 #[macro_export]
-macro_rules! test_each_version {
-    ($name:ident) => {
-        $crate::test_each_version!($name: v3_5 V3_5, v3_6 V3_6, v3_7 V3_7);
-    };
-    ($name:ident: $($test:ident $minor:ident),*) => {
+macro_rules! test_versions {
+    ($name:ident: $($(#[tag($($tag:ident),+)])? $minor:ident),+) => {
         mod $name {
-            $(#[test]
-            fn $test() {
+            $(#[$crate::tag($($($tag),+)?)]
+            #[test]
+            fn $minor() {
                 super::$name(quorate_plan::version::Minor::$minor);
-            })*
+            })+
         }
     };
 }

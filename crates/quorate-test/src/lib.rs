@@ -62,6 +62,8 @@ mod workstation;
 
 use std::time::Duration;
 
+pub use quorate_test_tag::tag;
+
 pub const SECONDS: fn(u64) -> Duration = Duration::from_secs;
 pub const MILLIS: fn(u64) -> Duration = Duration::from_millis;
 
@@ -70,4 +72,10 @@ pub const HANG_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
+}
+
+/// Returns the seed of a test's random choices. It is the same in every run, unless `QUORATE_SEED` sets another one, as
+/// `make soak` does for the tests with the tag `seeded`.
+pub fn seed() -> u64 {
+    std::env::var("QUORATE_SEED").map_or(1, |text| text.parse().expect("QUORATE_SEED is a number"))
 }

@@ -8,6 +8,7 @@ use quorate_test::{
     contents,
     etcd::{former_default, wait_until},
     hosts::{Hosts, MEMBERS, assert_refused, etcds},
+    tag,
 };
 
 use crate::{added_fields, fixture, members, rejection, unpack};
@@ -15,6 +16,7 @@ use crate::{added_fields, fixture, members, rejection, unpack};
 /// The third byte of the addresses in the fixture.
 const NET: u8 = 139;
 
+#[tag(gate, root, former_etcd)]
 #[test]
 fn hosts_of_earlier_builds_open_with_every_key_and_the_same_members_and_version() {
     // The fixtures have the same addresses, so they take turns.

@@ -6,6 +6,7 @@ use quorate_plan::status::ClusterStatus;
 use quorate_test::{
     etcd::wait_until,
     hosts::Hosts,
+    tag,
     up::{quorate_path, release},
 };
 
@@ -17,16 +18,19 @@ const ALL: [usize; 3] = [1, 2, 3];
 const AGENT: &str = "$(cat /run/quorate-agent.pid)";
 const STORE: &str = "/var/share/backups";
 
+#[tag(gate, root, last_release)]
 #[test]
 fn local_members_of_dc998d0_keep_running() {
     assert_members_keep_running(&release("dc998d0"));
 }
 
+#[tag(gate, root, last_release)]
 #[test]
 fn a_local_cluster_of_e2e7a12_keeps_its_members_and_backups() {
     assert_members_and_backups_are_kept(&release("e2e7a12"));
 }
 
+#[tag(gate, root, last_release)]
 #[test]
 fn hosts_of_e2e7a12_keep_their_members_and_backups() {
     let spec = format!("size: 3, {}", backup_policy(STORE));
@@ -60,12 +64,14 @@ fn hosts_of_e2e7a12_keep_their_members_and_backups() {
     hosts.finish_load("upgrade");
 }
 
+#[tag(gate, root, last_release)]
 #[test]
 fn an_agent_of_dc998d0_leads_and_follows_current_agents() {
     assert_agents_cooperate(&release("dc998d0"), "size: 3", |_| {});
 }
 
 /// Each release must find `extraBackups` in the state that the other one wrote.
+#[tag(gate, root, last_release)]
 #[test]
 fn an_agent_of_e2e7a12_leads_and_follows_current_agents() {
     let spec = format!("size: 3, {}", backup_policy(STORE));

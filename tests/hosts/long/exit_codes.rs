@@ -1,8 +1,9 @@
 //! The table of exit codes on hosts.
 
 use quorate_plan::version::Minor;
-use quorate_test::{etcd::binary, hosts::Hosts, scenario::exit_codes};
+use quorate_test::{etcd::binary, hosts::Hosts, scenario::exit_codes, tag};
 
+#[tag(gate)]
 #[test]
 fn an_exit_code_tells_whether_the_change_is_in_effect() {
     let (hosts, new) = (Hosts::prepare(4), binary(Minor::V3_7).version.to_string());

@@ -10,11 +10,13 @@ use quorate_test::{
             hosts::{HOSTS, manifest, set},
         },
     },
+    tag,
 };
 
 quorate_test::test_isolation!(hosts());
 quorate_test::test_stores!(hosts());
 
+#[tag(gate)]
 #[test]
 fn a_new_cluster_enables_authentication_despite_a_password_that_is_too_long() {
     enables_authentication_despite_a_long_password(hosts());
@@ -30,6 +32,7 @@ fn restart_agents(hosts: &Hosts) {
         .for_each(|host| _ = hosts.sh(*host, "kill $(cat /run/quorate-agent.pid)"));
 }
 
+#[tag(gate)]
 #[test]
 fn a_mistyped_recipient_is_refused() {
     let mut cluster = Cluster::healthy(hosts());
@@ -41,6 +44,7 @@ fn a_mistyped_recipient_is_refused() {
     cluster.survives();
 }
 
+#[tag(gate)]
 #[test]
 fn up_fails_for_a_new_store_that_an_agent_cannot_use() {
     let mut hosts = hosts();
@@ -62,6 +66,7 @@ fn up_fails_for_a_new_store_that_an_agent_cannot_use() {
     assert_eq!(hosts.sh(1, "ls -A /var/share/store"), ".quorate-store");
 }
 
+#[tag(gate)]
 #[test]
 fn an_object_store_behind_a_proxy_that_is_down() {
     let mut cluster = Cluster::healthy(hosts());
@@ -72,6 +77,7 @@ fn an_object_store_behind_a_proxy_that_is_down() {
     cluster.reports("Recording", "").survives();
 }
 
+#[tag(gate)]
 #[test]
 fn a_metrics_address_that_is_invalid() {
     let mut cluster = Cluster::healthy(hosts());
@@ -83,6 +89,7 @@ fn a_metrics_address_that_is_invalid() {
     cluster.recovers();
 }
 
+#[tag(gate)]
 #[test]
 fn a_hook_that_fails() {
     let mut cluster = Cluster::healthy(hosts());

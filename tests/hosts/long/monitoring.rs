@@ -10,6 +10,7 @@ use quorate_test::{
         engine::{Engine, Run},
         process::RegistratorProcess,
     },
+    tag,
     terminal::Terminal,
 };
 
@@ -23,6 +24,7 @@ fn with_metrics(count: usize) -> Hosts {
     hosts
 }
 
+#[tag(soak)]
 #[test]
 fn alerts_are_quiet_through_upgrades_and_fire_when_hosts_fail() {
     let hosts = with_metrics(3);
@@ -73,6 +75,7 @@ fn alerts_are_quiet_through_upgrades_and_fire_when_hosts_fail() {
 }
 
 /// Hosts 4 and 5 replace the lost majority, and hosts 6 to 8 replace everything.
+#[tag(soak)]
 #[test]
 fn an_outage_fires_an_alert_whose_runbook_ends_it() {
     let hosts = with_metrics(8);

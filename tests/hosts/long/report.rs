@@ -10,10 +10,12 @@ use quorate_test::{
     in_process::runtime,
     load::connect_with,
     report::{ALWAYS_SLOW, Report, Secrets, USER, add_files, spec},
+    tag,
 };
 
 const STOP_AGENT: &str = "kill -STOP $(cat /run/quorate-agent.pid)";
 
+#[tag(gate)]
 #[test]
 fn a_report_has_no_secrets_and_survives_failures() {
     let hosts = Hosts::prepare(3);

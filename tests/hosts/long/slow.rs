@@ -8,9 +8,10 @@ use quorate_test::{
     output::assert_contains_all,
     scenario::{hosts::HOSTS, run_strictly},
     slow::Fault,
-    users,
+    tag, users,
 };
 
+#[tag(soak)]
 #[test]
 fn every_operation_with_distant_hosts_and_lost_packets() {
     let mut hosts = Hosts::prepare(HOSTS);
@@ -51,6 +52,7 @@ fn finish_operation(hosts: &Hosts, names: &[String]) {
     assert_eq!(hosts.wait_healthy(), names);
 }
 
+#[tag(soak)]
 #[test]
 fn a_leading_agent_that_cannot_be_reached_steps_down() {
     let hosts = Hosts::start(3);
@@ -72,6 +74,7 @@ fn a_leading_agent_that_cannot_be_reached_steps_down() {
     }
 }
 
+#[tag(soak)]
 #[test]
 fn a_frozen_disk_is_named_and_the_other_hosts_continue() {
     let hosts = Hosts::prepare(3);
@@ -97,6 +100,7 @@ fn a_frozen_disk_is_named_and_the_other_hosts_continue() {
     hosts.finish_load("frozen disks");
 }
 
+#[tag(soak)]
 #[test]
 fn a_hung_hook_holds_up_no_operation() {
     let hosts = Hosts::prepare(3);

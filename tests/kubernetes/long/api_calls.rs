@@ -8,12 +8,14 @@ use quorate_test::{
         namespace::{IN_PLAIN_TEXT, TestNamespace, secret, until_all_gone},
         operator,
     },
+    tag,
     users::user,
 };
 
 /// Each member takes six writes: its EtcdMember, Secret, PVC and Pod, the PVC's release and the Pod's readiness gate. The
 /// cluster takes three Secrets and their release, two Services, two PodDisruptionBudgets, two annotations, two Events and
 /// five statuses.
+#[tag(soak, alone)]
 #[test]
 fn creating_a_cluster_takes_at_most_37_writes() {
     for spec in ["size: 3".to_owned(), format!("size: 3\n{IN_PLAIN_TEXT}")] {
@@ -27,6 +29,7 @@ fn creating_a_cluster_takes_at_most_37_writes() {
     }
 }
 
+#[tag(soak, alone)]
 #[test]
 fn an_idle_cluster_skips_its_secrets_but_still_recreates_a_deleted_one() {
     const LIMIT: Duration = Duration::from_secs(780);

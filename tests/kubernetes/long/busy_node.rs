@@ -10,6 +10,7 @@ use quorate_test::{
         pressure::{BusyPods, with_resources},
     },
     load::RATE,
+    tag,
 };
 
 use super::resources::wait_for_reason;
@@ -22,6 +23,7 @@ fn busy_loops() -> usize {
     commands.filter(|command| command.ends_with(b"while :; do :; done\0")).count()
 }
 
+#[tag(soak, alone)]
 #[test]
 fn on_a_busy_node_the_default_cluster_serves_and_a_starved_one_says_so() {
     until_all_gone();

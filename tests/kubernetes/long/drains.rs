@@ -11,6 +11,7 @@ use quorate_test::{
         pressure::leader_client,
     },
     load::RATE,
+    tag,
     voters::VoterWatch,
 };
 
@@ -31,6 +32,7 @@ fn sorted_nodes(status: &ClusterStatus) -> Vec<String> {
     nodes
 }
 
+#[tag(gate, nodes)]
 #[test]
 fn a_pool_in_three_zones_is_replaced_by_draining_its_nodes() {
     let namespace = TestNamespace::new("quorate-pool");
@@ -81,6 +83,7 @@ fn a_pool_in_three_zones_is_replaced_by_draining_its_nodes() {
     assert!(keys() == before, "the restore lacks keys");
 }
 
+#[tag(gate, nodes)]
 #[test]
 fn required_anti_affinity_makes_a_member_leave_first_only_if_its_node_is_usable() {
     let namespace = TestNamespace::new("quorate-apart");

@@ -5,7 +5,7 @@ use std::{env, fs, os::unix::fs::PermissionsExt, path::PathBuf, process::Command
 use quorate_test::{
     kubectl::{TIMEOUT_FLAG, kubectl_path},
     pages::Page,
-    tree,
+    tag, tree,
 };
 use tempfile::TempDir;
 
@@ -101,6 +101,7 @@ impl Drop for Laptop {
     }
 }
 
+#[tag(soak, docker, test_cluster, uninstalls)]
 #[test]
 fn the_quick_start_is_pasted_twice_and_runs_the_new_build() {
     let laptop = Laptop::new();
@@ -141,6 +142,7 @@ fn matches(line: &str, sample: &str) -> bool {
     true
 }
 
+#[tag(soak, docker, test_cluster, uninstalls)]
 #[test]
 fn the_tour_prints_what_its_page_shows_and_leaves_nothing() {
     let laptop = Laptop::new();

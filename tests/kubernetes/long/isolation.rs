@@ -5,6 +5,7 @@ use quorate_test::{
     scenario::isolation::{
         Cluster, Isolated, enables_authentication_despite_a_long_password, kubernetes::endpoints,
     },
+    tag,
 };
 
 use crate::isolation::kubernetes;
@@ -12,11 +13,13 @@ use crate::isolation::kubernetes;
 quorate_test::test_isolation!(kubernetes());
 quorate_test::test_stores!(kubernetes());
 
+#[tag(gate)]
 #[test]
 fn a_new_cluster_enables_authentication_despite_a_password_that_is_too_long() {
     enables_authentication_despite_a_long_password(kubernetes());
 }
 
+#[tag(gate)]
 #[test]
 fn an_object_store_that_is_down() {
     let mut cluster = Cluster::healthy(kubernetes());
@@ -24,6 +27,7 @@ fn an_object_store_that_is_down() {
     cluster.reports("Recording", "").survives();
 }
 
+#[tag(gate)]
 #[test]
 fn a_backup_pod_template_that_is_invalid() {
     let mut cluster = Cluster::healthy(kubernetes());
@@ -35,6 +39,7 @@ fn a_backup_pod_template_that_is_invalid() {
         .recovers();
 }
 
+#[tag(gate)]
 #[test]
 fn a_password_secret_that_is_missing() {
     let mut cluster = Cluster::healthy(kubernetes());
@@ -42,6 +47,7 @@ fn a_password_secret_that_is_missing() {
     cluster.reports("AuthReady", "cannot read the passwords").survives();
 }
 
+#[tag(gate)]
 #[test]
 fn templates_and_a_bootstrap_source_that_are_invalid() {
     let mut cluster = Cluster::healthy(kubernetes());
@@ -61,6 +67,7 @@ fn templates_and_a_bootstrap_source_that_are_invalid() {
     cluster.survives().recovers();
 }
 
+#[tag(gate)]
 #[test]
 fn members_stay_in_service_while_the_cluster_cannot_be_reconciled() {
     let mut cluster = Cluster::healthy(kubernetes());
@@ -82,12 +89,14 @@ fn assert_fails_closed(namespace: &TestNamespace, spec: &str, expected: &str) {
     });
 }
 
+#[tag(gate)]
 #[test]
 fn a_missing_certificate_fails_closed() {
     let tls = "tls: {client: {mode: Secret, secretName: missing}}";
     assert_fails_closed(&kubernetes(), tls, "Secret missing is missing");
 }
 
+#[tag(gate)]
 #[test]
 fn a_bootstrap_source_that_is_down_fails_closed() {
     let mut namespace = kubernetes();
@@ -96,6 +105,7 @@ fn a_bootstrap_source_that_is_down_fails_closed() {
     assert_fails_closed(&namespace, from, "127.0.0.1:1");
 }
 
+#[tag(gate)]
 #[test]
 fn authentication_that_cannot_be_enabled_fails_closed() {
     let namespace = kubernetes();

@@ -14,6 +14,7 @@ use quorate_test::{
     SECONDS,
     kubernetes::{PVC, namespace::TestNamespace, pools::Pool},
     ports::free_port,
+    tag,
     up::{quorate_path, release},
 };
 use serde_json::json;
@@ -28,6 +29,7 @@ const FINGERPRINT: &str = "quorate.dev/fingerprint";
 /// The number of revisions at which an extra backup is due.
 const AFTER_REVISIONS: usize = 5;
 
+#[tag(gate, no_operator, last_release)]
 #[test]
 fn an_operator_of_dc998d0_and_the_current_one_take_over_from_each_other() {
     assert_operators_take_over(&release("dc998d0"), "3.6.18");
@@ -68,6 +70,7 @@ fn assert_operators_take_over(old: &Path, default_version: &str) {
 }
 
 /// The edit passes its trial, so an operator that did not know of the rejection would give it to a member.
+#[tag(gate, no_operator, last_release)]
 #[test]
 fn an_edit_that_dc998d0_rejected_stays_rejected_until_it_is_reverted() {
     let scenario = Scenario::new("quorate-mixed-rejection");
@@ -103,6 +106,7 @@ fn an_edit_that_dc998d0_rejected_stays_rejected_until_it_is_reverted() {
 }
 
 /// The oldest clusters lack the Secret that records which source of certificates is in use.
+#[tag(gate, no_operator)]
 #[test]
 fn a_cluster_with_certificates_in_secrets_keeps_its_pods_without_a_record_of_their_source() {
     let spec = "size: 3\ntls: {peer: {mode: Secret, secretName: leaf}, \
@@ -164,6 +168,7 @@ impl Drop for OperatorWithImage {
     }
 }
 
+#[tag(gate, no_operator, last_release)]
 #[test]
 fn a_cluster_of_e2e7a12_keeps_its_members_and_backups() {
     const OLD_IMAGE: &str = "quorate:e2e7a12-dev";

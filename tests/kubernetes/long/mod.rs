@@ -16,7 +16,6 @@ mod migration;
 mod mixed_versions;
 mod monitoring;
 mod nodes;
-mod oldest;
 mod operator_faults;
 mod passwords;
 mod permissions;

@@ -7,6 +7,7 @@ use quorate_test::{
         pressure::{WITH_BACKUPS, create_backup_volume, leader_client},
     },
     prometheus::{Prometheus, job},
+    tag,
     terminal::Terminal,
     tree,
 };
@@ -55,6 +56,7 @@ fn start_cluster(prefix: &str, version: &str) -> TestNamespace {
     namespace
 }
 
+#[tag(soak)]
 #[test]
 fn alerts_are_quiet_through_planned_changes() {
     let namespace = start_cluster("quorate-monitoring", "3.5.37");
@@ -81,6 +83,7 @@ fn alerts_are_quiet_through_planned_changes() {
     prometheus.assert_quiet("the restart and the replacement of the leader");
 }
 
+#[tag(soak)]
 #[test]
 fn an_outage_fires_an_alert_whose_runbook_ends_it() {
     let namespace = start_cluster("quorate-outage", "3.7.5");

@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_test::{
     gateway::Gateway,
     kubernetes::namespace::{TestNamespace, addresses, secret},
+    tag,
     users::app,
 };
 
@@ -14,6 +15,7 @@ const APPLY: [&str; 3] = ["apply", "--filename", "-"];
 const LIMIT: Duration = Duration::from_secs(900);
 const KEYS: [&str; 3] = ["etcd-ca.crt", "etcd.crt", "etcd.key"];
 
+#[tag(gate, object_store)]
 #[test]
 fn a_client_that_has_not_logged_in_gets_no_access_not_even_during_an_upgrade() {
     let home = TestNamespace::new("quorate-passwords");

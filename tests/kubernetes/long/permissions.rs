@@ -1,8 +1,11 @@
 //! Further cases of [`crate::permissions`].
 
+use quorate_test::tag;
+
 use crate::permissions::{Permission, Requests, granted, requests};
 
 /// This holds only after the other tests of the suite `kubernetes` have run on the same cluster.
+#[tag(soak, audit_log)]
 #[test]
 fn every_permission_that_is_granted_is_used() {
     let Requests { own_namespace, other_namespaces: elsewhere, .. } = requests();

@@ -8,6 +8,7 @@ use quorate_test::{
         namespace::{IN_PLAIN_TEXT, TestNamespace},
         pressure::{WITH_BACKUPS, create_backup_volume, leader_client, metric, with_resources, write_values},
     },
+    tag,
 };
 use serde_json::{Value, json};
 
@@ -72,6 +73,7 @@ fn go_memory_limits(namespace: &TestNamespace) -> Vec<f64> {
     namespace.names().iter().map(in_mib).collect()
 }
 
+#[tag(soak)]
 #[test]
 fn a_higher_limit_brings_back_members_that_ran_out_of_memory() {
     let namespace = TestNamespace::new("quorate-oom");
@@ -118,6 +120,7 @@ fn a_higher_limit_brings_back_members_that_ran_out_of_memory() {
     back_up();
 }
 
+#[tag(soak)]
 #[test]
 fn a_limit_range_below_the_default_requests_lowers_them() {
     let namespace = TestNamespace::with_default_requests("quorate-limit-range");
@@ -156,6 +159,7 @@ fn a_limit_range_below_the_default_requests_lowers_them() {
     until("the recorder is recreated", ready, |ready| ready == "true");
 }
 
+#[tag(soak)]
 #[test]
 fn a_heap_that_outgrows_gomemlimit_is_reported_before_the_container_is_full() {
     let namespace = cluster("quorate-heap", "limits: {memory: 400Mi}");
@@ -175,6 +179,7 @@ fn a_heap_that_outgrows_gomemlimit_is_reported_before_the_container_is_full() {
     });
 }
 
+#[tag(soak)]
 #[test]
 fn members_near_their_memory_limit_are_reported_until_it_is_raised() {
     let namespace = TestNamespace::new("quorate-near");
@@ -216,6 +221,7 @@ pub fn outgrow_the_page_cache(namespace: &TestNamespace, member: &str) {
     wait_for_reason(namespace, ConditionType::MemoryPressure, Reason::DatabaseExceedsMemory, member);
 }
 
+#[tag(soak)]
 #[test]
 fn a_database_that_does_not_fit_into_the_page_cache_is_reported() {
     let namespace = cluster("quorate-uncached", "limits: {memory: 256Mi}");
@@ -226,6 +232,7 @@ fn a_database_that_does_not_fit_into_the_page_cache_is_reported() {
     until("an Event warns", events, |events| events.contains("DatabaseExceedsMemory: "));
 }
 
+#[tag(soak)]
 #[test]
 fn a_resize_that_the_kubelet_refuses_is_applied_with_a_new_pod() {
     let namespace = cluster("quorate-page-cache", "limits: {memory: 1Gi}");
@@ -253,6 +260,7 @@ fn a_resize_that_the_kubelet_refuses_is_applied_with_a_new_pod() {
     assert_eq!(recreated, [refusing]);
 }
 
+#[tag(soak)]
 #[test]
 fn a_memory_limit_that_is_too_low_stops_at_one_member() {
     let namespace = cluster("quorate-shrink", "limits: {memory: 512Mi}");
@@ -272,6 +280,7 @@ fn a_memory_limit_that_is_too_low_stops_at_one_member() {
     assert_eq!(namespace.pod_uids().iter().filter(|uid| pods.contains(uid)).count(), 2);
 }
 
+#[tag(soak)]
 #[test]
 fn a_spec_below_a_manual_resize_is_a_decrease() {
     let namespace = cluster("quorate-manual", "limits: {cpu: 200m, memory: 256Mi}");
@@ -294,6 +303,7 @@ fn a_spec_below_a_manual_resize_is_a_decrease() {
     assert_eq!(namespace.pod_uids(), pods);
 }
 
+#[tag(soak)]
 #[test]
 fn a_manual_resize_that_the_node_defers_restarts_no_member() {
     let namespace = cluster("quorate-deferred", "");
@@ -347,6 +357,7 @@ fn bind_volumes_to_nodes(namespace: &TestNamespace) -> u64 {
         .unwrap()
 }
 
+#[tag(soak)]
 #[test]
 fn an_edit_that_needs_a_new_pod_stops_no_member_on_a_local_volume_without_room() {
     const LIMITED: &str = "requests: {memory: 128Mi}, limits: {memory: 512Mi}";
@@ -385,6 +396,7 @@ fn an_edit_that_needs_a_new_pod_stops_no_member_on_a_local_volume_without_room()
     assert!(namespace.pod_uids().iter().all(|uid| !pods.contains(uid)), "an edit that fits gets new Pods");
 }
 
+#[tag(soak)]
 #[test]
 fn a_mistyped_cpu_limit_reaches_one_member() {
     let namespace = cluster("quorate-mistyped", "limits: {cpu: 2}");
@@ -422,17 +434,20 @@ fn assert_recovers_from_throttling(prefix: &str, resources: &str) {
     namespace.wait("demo", "the shortage has ended", |status| !status.holds(ConditionType::CpuPressure));
 }
 
+#[tag(soak)]
 #[test]
 fn a_cpu_limit_that_stops_the_cluster_is_named_and_can_be_raised() {
     assert_recovers_from_throttling("quorate-throttled", "requests: {cpu: 200m}, limits: {cpu: 2}");
 }
 
+#[tag(soak)]
 #[test]
 fn a_cpu_limit_that_stops_the_cluster_is_named_and_can_be_removed() {
     // Kubernetes cannot remove a limit in place.
     assert_recovers_from_throttling("quorate-unlimited", "");
 }
 
+#[tag(soak)]
 #[test]
 fn an_eviction_is_reported_with_the_resource() {
     let namespace = cluster("quorate-evicted", "");
@@ -460,6 +475,7 @@ fn assert_outage_is_corrected(prefix: &str, spec: &str, of_member: &Value) {
     assert_recovers(&namespace, "");
 }
 
+#[tag(soak)]
 #[test]
 fn a_bad_node_selector_is_corrected_without_quorum() {
     let template = json!({"spec": {"nodeSelector": {"pool": "deleted"}}});
@@ -470,18 +486,21 @@ fn a_bad_node_selector_is_corrected_without_quorum() {
     );
 }
 
+#[tag(soak)]
 #[test]
 fn a_bad_image_is_corrected_without_quorum() {
     let image = "localhost:1/etcd:v3.6.18";
     assert_outage_is_corrected("quorate-no-image", &format!("image: {image}"), &json!({"image": image}));
 }
 
+#[tag(soak)]
 #[test]
 fn a_bad_flag_is_corrected_without_quorum() {
     let options = json!({"options": {"extraArgs": {"max-txn-ops": "many"}}});
     assert_outage_is_corrected("quorate-flag", "etcd: {extraArgs: {max-txn-ops: many}}", &options);
 }
 
+#[tag(soak)]
 #[test]
 fn a_cluster_of_an_earlier_release_keeps_its_requests_and_is_told_what_to_set() {
     let namespace = TestNamespace::with_default_requests("quorate-legacy");

@@ -6,7 +6,7 @@ use quorate_plan::transport::Listen;
 use quorate_test::{
     gateway::Gateway,
     kubernetes::namespace::{TestNamespace, secret},
-    tree,
+    tag, tree,
     users::app,
 };
 use serde_json::json;
@@ -107,6 +107,7 @@ impl Site {
     }
 }
 
+#[tag(gate)]
 #[test]
 fn one_manifest_brings_back_the_data_the_cas_and_the_passwords() {
     let (site, gateway) = Site::start("quorate-lost");
@@ -162,6 +163,7 @@ fn one_manifest_brings_back_the_data_the_cas_and_the_passwords() {
     site.assert_clients_work(&gateway, &token, &site.password("app-etcd"));
 }
 
+#[tag(gate)]
 #[test]
 fn clients_work_after_a_password_change_a_restore_and_a_recovery() {
     let (site, gateway) = Site::start("quorate-relogin");

@@ -2,8 +2,9 @@
 
 use std::process::Command;
 
-use quorate_test::{tree, up::quorate_path};
+use quorate_test::{tag, tree, up::quorate_path};
 
+#[tag(soak, nodes)]
 #[test]
 fn drains_and_node_failures_are_linearizable() {
     let mut check = Command::new(tree::path("scripts/check/robustness"));

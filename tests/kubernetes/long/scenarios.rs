@@ -3,8 +3,10 @@
 use quorate_test::{
     kubernetes::namespace::TestNamespace,
     scenario::{Platform, Setup, exit_codes, rejected_edit, run, run_alone},
+    tag,
 };
 
+#[tag(gate)]
 #[test]
 fn an_exit_code_tells_whether_the_change_is_in_effect() {
     let mut namespace = TestNamespace::new("quorate-exit-codes");
@@ -17,16 +19,19 @@ fn an_exit_code_tells_whether_the_change_is_in_effect() {
     });
 }
 
+#[tag(gate, alone)]
 #[test]
 fn tls_with_authentication_is_quiet() {
     run_alone(&mut TestNamespace::new("quorate-scenario"));
 }
 
+#[tag(soak)]
 #[test]
 fn tls_without_authentication() {
     run(&mut TestNamespace::new("quorate-scenario"), Setup { tls: true, auth: false });
 }
 
+#[tag(gate)]
 #[test]
 fn a_rejected_edit_reaches_no_member() {
     rejected_edit::run(&mut TestNamespace::new("quorate-rejected-edit"));

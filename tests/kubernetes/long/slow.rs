@@ -14,6 +14,7 @@ use quorate_test::{
     kubernetes::namespace::TestNamespace,
     output::{assert_contains_all, assert_exit_code},
     scenario::run_strictly,
+    tag,
     up::command,
 };
 use serde_json::json;
@@ -101,6 +102,7 @@ fn wait_until_outdated(namespace: &TestNamespace, cause: &str) {
     }
 }
 
+#[tag(soak, alone)]
 #[test]
 fn every_operation_with_4_s_for_each_write() {
     let mut namespace = TestNamespace::new("quorate-slow");
@@ -117,6 +119,7 @@ fn every_operation_with_4_s_for_each_write() {
     assert_eq!(operator_restarts(&namespace), restarts, "the operator lost its Lease");
 }
 
+#[tag(soak, alone)]
 #[test]
 fn a_status_is_outdated_while_no_operator_can_renew_the_lease() {
     let namespace = TestNamespace::with_cluster("quorate-leaderless", 3);
@@ -132,6 +135,7 @@ fn a_status_is_outdated_while_no_operator_can_renew_the_lease() {
     assert_eq!(namespace.names(), names);
 }
 
+#[tag(soak, alone)]
 #[test]
 fn a_hung_webhook_holds_up_only_its_own_clusters() {
     let (hung, other) = (TestNamespace::with_cluster("quorate-hung", 3), TestNamespace::new("quorate-other"));

@@ -12,6 +12,7 @@ use quorate_test::{
         pressure::{leader_client, write_values},
     },
     output::assert_contains_all,
+    tag,
 };
 use serde_json::json;
 
@@ -39,6 +40,7 @@ spec:
       containers: [{name: backup, resources: {limits: {memory: 200Mi}}}]
 ";
 
+#[tag(soak, vm)]
 #[test]
 fn a_member_is_managed_on_cgroup_v2_and_systemd() {
     let namespace = TestNamespace::new("quorate-vm");

@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 use quorate_util::yaml;
 use serde_json::Value;
 
+use quorate_test::tag;
+
 /// The namespace of the operator.
 const NAMESPACE: &str = "quorate-system";
 
@@ -101,6 +103,7 @@ pub fn requests() -> Requests {
     Requests { own_namespace: own, other_namespaces: wide, refused }
 }
 
+#[tag(audit_log)]
 #[test]
 fn every_permission_that_is_used_is_granted() {
     let Requests { own_namespace, other_namespaces: elsewhere, refused } = requests();

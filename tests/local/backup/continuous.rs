@@ -10,6 +10,7 @@ use quorate_test::{
     contents,
     etcd::{binary, http_status, wait_until},
     output::assert_contains_all,
+    tag,
     up::Up,
 };
 use rustix::process::Signal;
@@ -147,6 +148,7 @@ fn point_in_time_recovery(minor: Minor) {
     assert_contains_all(&output, &[&format!("up to revision {early}, ")]);
 }
 
+#[tag(soak)]
 #[test]
 fn etcd_3_5_is_restored_to_a_point_in_time() {
     point_in_time_recovery(Minor::V3_5);
@@ -157,6 +159,7 @@ fn etcd_3_6_is_restored_to_a_point_in_time() {
     point_in_time_recovery(Minor::V3_6);
 }
 
+#[tag(soak)]
 #[test]
 fn etcd_3_7_is_restored_to_a_point_in_time() {
     point_in_time_recovery(Minor::V3_7);

@@ -14,6 +14,7 @@ use quorate_test::{
     in_process::runtime,
     load::{connect_with, endpoints},
     output::{assert_contains_all, succeeds},
+    tag,
     up::{self, Up},
 };
 use serde_json::Value;
@@ -47,16 +48,19 @@ pub fn write(up: &Up, key: &str, value: &str) -> i64 {
     with_client(up, async |client| client.put(key, value, None).await.unwrap().header().unwrap().revision())
 }
 
+#[tag(soak, go_tools)]
 #[test]
 fn clients_still_connect_after_a_total_loss_of_etcd_3_5() {
     total_loss(Minor::V3_5);
 }
 
+#[tag(go_tools)]
 #[test]
 fn clients_still_connect_after_a_total_loss_of_etcd_3_6() {
     total_loss(Minor::V3_6);
 }
 
+#[tag(soak, go_tools)]
 #[test]
 fn clients_still_connect_after_a_total_loss_of_etcd_3_7() {
     total_loss(Minor::V3_7);

@@ -29,6 +29,7 @@ use quorate_test::{
     etcd::binary,
     in_process::runtime,
     output::{assert_contains_all, assert_exit_code, succeeds},
+    tag,
     up::Up,
 };
 
@@ -200,6 +201,7 @@ fn back_up_and_restore(minor: Minor) {
     assert_eq!(up.status().ready_members, 3, "the cluster was not disturbed");
 }
 
+#[tag(soak)]
 #[test]
 fn the_data_of_etcd_3_5_is_restored() {
     back_up_and_restore(Minor::V3_5);
@@ -210,6 +212,7 @@ fn the_data_of_etcd_3_6_is_restored() {
     back_up_and_restore(Minor::V3_6);
 }
 
+#[tag(soak)]
 #[test]
 fn the_data_of_etcd_3_7_is_restored() {
     back_up_and_restore(Minor::V3_7);

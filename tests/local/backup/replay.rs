@@ -11,6 +11,7 @@ use quorate_test::{
     history::{History, client, delete, files_below, put, restore},
     in_process::runtime,
     output::assert_contains_all,
+    tag,
     up::{Up, processes_below},
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -27,7 +28,7 @@ pub fn ttl(etcd: &Etcd, id: i64) -> Option<i64> {
     runtime().block_on(client(etcd).lease_time(id)).unwrap()
 }
 
-quorate_test::test_each_version!(no_lease_expires_in_a_suspended_replay: v3_5 V3_5, v3_7 V3_7);
+quorate_test::test_versions!(no_lease_expires_in_a_suspended_replay: #[tag(soak)] V3_5, #[tag(soak)] V3_7);
 
 pub fn no_lease_expires_in_a_suspended_replay(minor: Minor) {
     // Lease 3 loses its key in the log, and lease 4 never has one.
@@ -89,7 +90,10 @@ pub fn mixed_history(minor: Minor, segments: usize) -> History {
     history
 }
 
-quorate_test::test_each_version!(concurrent_requests_reproduce_every_version_and_revision);
+quorate_test::test_versions!(
+    concurrent_requests_reproduce_every_version_and_revision:
+    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+);
 fn concurrent_requests_reproduce_every_version_and_revision(minor: Minor) {
     let history = mixed_history(minor, 12);
     assert!(history.restored(history.revision, &[], &|_, _, _| {}).1 == history.keys);
@@ -103,6 +107,7 @@ fn a_log_that_does_not_fit_the_backup_is_refused() {
     assert_contains_all(&error.to_string(), &["was applied as revision"]);
 }
 
+#[tag(root)]
 #[test]
 fn a_replay_that_would_fill_the_disk_is_refused() {
     let mut history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);

@@ -22,6 +22,7 @@ use quorate_test::{
     etcd::binary,
     in_process::runtime,
     output::{assert_contains_all, assert_exit_code},
+    tag,
     up::{Up, quorate_path},
 };
 
@@ -188,6 +189,7 @@ fn an_invalid_store_url_is_rejected() {
     assert!(output.contains("AWS_SECRET_ACCESS_KEY") && !output.contains("a-secret"), "{output}");
 }
 
+#[tag(root)]
 #[test]
 fn a_directory_that_is_full_read_only_or_damaged_is_reported() {
     let up = Up::start(&binary(Minor::V3_6), 3);

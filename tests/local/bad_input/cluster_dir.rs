@@ -6,6 +6,7 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,
     output::{assert_contains_all, assert_exit_code},
+    tag,
     up::{Up, command},
 };
 use rustix::process::Signal;
@@ -130,6 +131,7 @@ fn damage_before_a_restart(up: &mut Up) {
     up.wait_ready(3);
 }
 
+#[tag(root)]
 #[test]
 fn a_read_only_directory_is_reported_with_a_fix() {
     let temp_dir = tempfile::tempdir().unwrap();

@@ -13,6 +13,7 @@ use quorate_test::{
     etcd::binary,
     load::{Load, RATE, connect},
     output::{assert_contains_all, assert_exit_code},
+    tag,
     up::Up,
 };
 
@@ -25,6 +26,7 @@ fn fill(path: &Path) {
     }
 }
 
+#[tag(root)]
 #[test]
 fn a_full_disk_is_reported_and_survived() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

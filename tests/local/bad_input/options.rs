@@ -7,6 +7,7 @@ use quorate_test::{
     etcd::{Cluster, WRONG_OPTIONS, binary, wait_until},
     load::{Load, RATE},
     output::{assert_contains_all, assert_exit_code},
+    tag,
     up::Up,
 };
 use rustix::process::Signal;
@@ -98,6 +99,7 @@ fn wrong_options_stop_no_member(minor: Minor) {
     assert!(up.names().iter().all(|name| !up.member_dir(name).join("trial").exists()));
 }
 
+#[tag(soak)]
 #[test]
 fn wrong_options_stop_no_member_of_etcd_3_5() {
     wrong_options_stop_no_member(Minor::V3_5);
@@ -108,6 +110,7 @@ fn wrong_options_stop_no_member_of_etcd_3_6() {
     wrong_options_stop_no_member(Minor::V3_6);
 }
 
+#[tag(soak)]
 #[test]
 fn wrong_options_stop_no_member_of_etcd_3_7() {
     wrong_options_stop_no_member(Minor::V3_7);

@@ -7,7 +7,7 @@ use quorate_test::{
     etcd::{binary, wait_until},
     output::{assert_contains_all, succeeds},
     ports::PortRange,
-    tree,
+    tag, tree,
     up::{processes_below, quorate_path},
 };
 
@@ -36,6 +36,7 @@ fn paste(line: &str) -> String {
     succeeds(&shell.output().unwrap())
 }
 
+#[tag(programs)]
 #[test]
 fn the_printed_commands_work_and_stay_above_the_panel() {
     let dir = tempfile::Builder::new().prefix("a user's clone").tempdir().unwrap();

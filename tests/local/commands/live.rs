@@ -4,6 +4,7 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::{binary, wait_until},
     output::assert_contains_all,
+    tag,
     up::Up,
 };
 
@@ -18,6 +19,7 @@ fn explain_fits_on_a_small_screen(up: &Up) {
     assert_contains_all(&screen, &["cluster demo: ", "`-o json`", "code 0"]);
 }
 
+#[tag(programs)]
 #[test]
 fn after_a_wipe_up_does_not_offer_to_start_the_members_again() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -29,6 +31,7 @@ fn after_a_wipe_up_does_not_offer_to_start_the_members_again() {
     assert!(!up.log().contains("start them again"), "{}", up.log());
 }
 
+#[tag(programs)]
 #[test]
 fn the_live_view_shows_the_members_and_is_cleared_on_exit() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

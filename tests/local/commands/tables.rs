@@ -4,6 +4,7 @@ use quorate_plan::{status::ConditionType, version::Minor};
 use quorate_test::{
     etcd::{binary, wait_until},
     output::assert_contains_all,
+    tag,
     up::Up,
 };
 
@@ -30,6 +31,7 @@ fn on_one_screen(up: &Up, columns: usize, arguments: &str) -> String {
     output
 }
 
+#[tag(programs)]
 #[test]
 fn every_table_fits_a_small_terminal() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

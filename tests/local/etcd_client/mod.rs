@@ -15,9 +15,11 @@ use quorate_test::{
     HANG_TIMEOUT, MILLIS, SECONDS,
     etcd::{Cluster, Etcd, binary, http_status},
     rows::RowCoverage,
+    tag,
 };
 use tokio::time::sleep;
 
+#[tag(soak)]
 #[test]
 fn v3_5() {
     every_call_and_every_row(Minor::V3_5);
@@ -28,6 +30,7 @@ fn v3_6() {
     every_call_and_every_row(Minor::V3_6);
 }
 
+#[tag(soak)]
 #[test]
 fn v3_7() {
     every_call_and_every_row(Minor::V3_7);

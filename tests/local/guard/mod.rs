@@ -26,6 +26,7 @@ use quorate_test::{
     guard::{Guard, admission, cluster},
     in_process::runtime,
     load::{Load, connect},
+    tag,
 };
 use rustix::process::Signal;
 
@@ -118,11 +119,13 @@ fn a_member_that_joins_a_busy_cluster_serves_clients_immediately() {
     assert!(!log.contains("failed to publish local member"), "the new member stalled: {notable:#?}");
 }
 
+#[tag(soak)]
 #[test]
 fn v3_5_forms_a_cluster_and_lets_a_member_join() {
     forms_a_cluster_and_lets_a_member_join(Minor::V3_5);
 }
 
+#[tag(soak)]
 #[test]
 fn v3_7_forms_a_cluster_and_lets_a_member_join() {
     forms_a_cluster_and_lets_a_member_join(Minor::V3_7);

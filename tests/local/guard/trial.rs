@@ -12,7 +12,7 @@ use quorate_test::{
     guard::Guard,
     hosts::succeeded,
     in_process::runtime,
-    test_each_version,
+    test_versions,
     up::processes_below,
 };
 use quorate_util::subprocess;
@@ -42,7 +42,10 @@ fn assert_trial(minor: Minor, dir: &Path, flags: &[&str], error: Option<&str>) {
     assert!(processes_below(dir).is_empty() && !dir.join("trial").exists());
 }
 
-test_each_version!(tls_options_must_serve_clients_and_peers);
+test_versions!(
+    tls_options_must_serve_clients_and_peers:
+    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+);
 fn tls_options_must_serve_clients_and_peers(minor: Minor) {
     let dir = temp_dir();
     for (flags, error) in [

@@ -7,6 +7,7 @@ use quorate_keys::text::escaped;
 use quorate_plan::version::Minor;
 use quorate_test::{
     output::{assert_contains_all, assert_exit_code, undo},
+    tag,
     up::Up,
 };
 use serde_json::{Value, json};
@@ -139,6 +140,7 @@ fn within_the_history(minor: Minor, seed: u64) {
     );
 }
 
+#[tag(soak)]
 #[test]
 fn v3_5_history_matches_the_recorded_states() {
     within_the_history(Minor::V3_5, 35);
@@ -149,6 +151,7 @@ fn v3_6_history_matches_the_recorded_states() {
     within_the_history(Minor::V3_6, 36);
 }
 
+#[tag(soak)]
 #[test]
 fn v3_7_history_matches_the_recorded_states() {
     within_the_history(Minor::V3_7, 37);

@@ -10,6 +10,7 @@ use quorate_test::{
         Cluster, Isolated, PASSWORD,
         local::{metrics_address, start},
     },
+    tag,
     up::Up,
 };
 
@@ -18,6 +19,7 @@ use crate::isolation::local;
 quorate_test::test_isolation!(local());
 quorate_test::test_stores!(local());
 
+#[tag(gate)]
 #[test]
 fn a_manifest_that_cannot_be_parsed() {
     let mut cluster = Cluster::healthy(local());
@@ -26,6 +28,7 @@ fn a_manifest_that_cannot_be_parsed() {
     cluster.recovers();
 }
 
+#[tag(gate)]
 #[test]
 fn an_object_store_that_is_down() {
     let mut cluster = Cluster::healthy(local());
@@ -33,6 +36,7 @@ fn an_object_store_that_is_down() {
     cluster.reports("Recording", "").survives().reports("BackedUp", "").recovers();
 }
 
+#[tag(gate, ordinary_user)]
 #[test]
 fn a_read_only_store_is_reported_before_its_first_backup() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3).without_root();
@@ -54,6 +58,7 @@ fn a_read_only_store_is_reported_before_its_first_backup() {
     assert_eq!(fs::read_dir(&store).unwrap().count(), 0);
 }
 
+#[tag(gate)]
 #[test]
 fn a_password_file_that_is_missing() {
     let mut cluster = Cluster::healthy(local());
@@ -63,6 +68,7 @@ fn a_password_file_that_is_missing() {
     cluster.recovers();
 }
 
+#[tag(gate)]
 #[test]
 fn a_metrics_port_that_is_taken() {
     let mut cluster = Cluster::healthy(local());
@@ -75,6 +81,7 @@ fn a_metrics_port_that_is_taken() {
     assert!(cluster.platform.metrics().is_some());
 }
 
+#[tag(gate)]
 #[test]
 fn a_proxy_that_is_down() {
     let mut up = local();
@@ -83,6 +90,7 @@ fn a_proxy_that_is_down() {
     Cluster::healthy(up).survives();
 }
 
+#[tag(gate)]
 #[test]
 fn backups_that_keep_crashing_are_suspended() {
     let mut cluster = Cluster::healthy(local());

@@ -9,12 +9,14 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,
     load::{Load, endpoints},
+    tag,
     up::Up,
     users::user,
 };
 
 use crate::maintenance::{LIMIT, SMALL, fill, start, wait_for_writes, with_client};
 
+#[tag(gate)]
 #[test]
 fn a_database_full_of_live_keys_reports_its_largest_prefixes() {
     let up = start(Minor::V3_6, &format!("etcd: {{{SMALL}}}"));
@@ -38,6 +40,7 @@ fn a_database_full_of_live_keys_reports_its_largest_prefixes() {
     wait_for_writes(&up);
 }
 
+#[tag(gate)]
 #[test]
 fn a_larger_quota_clears_the_alarm() {
     let up = start(Minor::V3_6, &format!("maintenance: {{makeSpace: Never}}, etcd: {{{SMALL}}}"));
@@ -46,7 +49,10 @@ fn a_larger_quota_clears_the_alarm() {
     wait_for_writes(&up);
 }
 
-quorate_test::test_each_version!(a_stalled_snapshot_does_not_keep_the_database_full);
+quorate_test::test_versions!(
+    a_stalled_snapshot_does_not_keep_the_database_full:
+    #[tag(gate)] V3_5, #[tag(gate)] V3_6, #[tag(gate)] V3_7
+);
 
 fn a_stalled_snapshot_does_not_keep_the_database_full(minor: Minor) {
     let retention = "autoCompactionMode: revision, autoCompactionRetention: '10'";
@@ -78,6 +84,7 @@ fn a_stalled_snapshot_does_not_keep_the_database_full(minor: Minor) {
     wait_for_writes(&up);
 }
 
+#[tag(gate)]
 #[test]
 fn a_fragmented_database_shrinks_under_load() {
     let up = start(Minor::V3_7, "tls: {client: {mode: Disabled}}");
@@ -115,6 +122,7 @@ fn a_fragmented_database_shrinks_under_load() {
     assert_eq!((outcome.lost, pids()), (0, before));
 }
 
+#[tag(gate)]
 #[test]
 fn a_cluster_wakes_when_all_its_certificates_have_expired() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

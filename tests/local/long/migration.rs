@@ -9,11 +9,13 @@ use quorate_test::{
     hosts::{assert_refused, succeeded},
     load::endpoints,
     old::Etcdctl,
+    tag,
     up::command,
 };
 
 use crate::join::{finish_migration, join, joiner, refused, urls};
 
+#[tag(gate)]
 #[test]
 fn a_single_member_with_a_password_is_left_as_it_was() {
     let old = Cluster::start(&binary(Minor::V3_5), 1, &[]);
@@ -57,6 +59,7 @@ fn a_single_member_with_a_password_is_left_as_it_was() {
     assert!(!up.log().contains("sesame"));
 }
 
+#[tag(gate)]
 #[test]
 fn a_manually_replaced_source_member_is_found_and_users_are_kept() {
     let mut old = Cluster::start(&binary(Minor::V3_6), 3, &["--strict-reconfig-check=false"]);

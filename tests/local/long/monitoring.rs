@@ -5,6 +5,7 @@ use quorate_test::{
     etcd::{binary, freeze, wait_until},
     prometheus::{Prometheus, job, rules_without_operator, static_job},
     scenario::isolation::local::{metrics_address, start},
+    tag,
     terminal::Terminal,
     up::Up,
 };
@@ -20,6 +21,7 @@ fn etcdctl(up: &Up, terminal: &Terminal, arguments: &str) -> String {
     terminal.sh(&format!("etcdctl --endpoints {} {arguments}", up.status().members[0].client_url))
 }
 
+#[tag(soak)]
 #[test]
 fn an_outage_fires_an_alert_whose_runbook_ends_it() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -64,6 +66,7 @@ fn an_outage_fires_an_alert_whose_runbook_ends_it() {
 }
 
 /// promtool only relabels the targets, and scrapes none of them.
+#[tag(soak)]
 #[test]
 fn the_example_configuration_gives_ipv4_and_ipv6_pods_a_valid_address() {
     let pods = ["127.0.0.1", "::1"].map(|address| {

@@ -15,6 +15,7 @@ use quorate_test::{
     etcd::{Cluster, binaries, binary, wait_until},
     gateway::{Gateway, user_files},
     in_process::runtime,
+    tag,
     up::Up,
     users::app,
 };
@@ -30,6 +31,7 @@ fn leader(up: &Up) -> String {
     up.member(&up.leader()).unwrap().client_url.replace("https://", "")
 }
 
+#[tag(gate)]
 #[test]
 fn clients_work_after_a_password_change_a_restore_and_a_recovery() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -85,6 +87,7 @@ fn clients_work_after_a_password_change_a_restore_and_a_recovery() {
     assert!(gateway.can_put(&leader(&up), login, "/app/a"));
 }
 
+#[tag(gate)]
 #[test]
 fn a_new_cluster_without_tls_gets_its_own_admin_password() {
     let mut lost = Up::prepare(&binary(Minor::V3_6), 3);
@@ -110,6 +113,7 @@ fn a_new_cluster_without_tls_gets_its_own_admin_password() {
     assert_eq!(runtime().block_on(client.accepts_password("app", &published)), Ok(true));
 }
 
+#[tag(gate)]
 #[test]
 fn a_new_cluster_that_starts_to_use_passwords_replaces_the_admin_from_the_backup() {
     let without_tls = format!("{AUTH}, tls: {{client: {{mode: Disabled}}}}");
@@ -137,6 +141,7 @@ fn a_new_cluster_that_starts_to_use_passwords_replaces_the_admin_from_the_backup
     }
 }
 
+#[tag(gate)]
 #[test]
 fn saved_credentials_keep_the_clients_of_a_lost_cluster_working() {
     let mut lost = Up::prepare(&binary(Minor::V3_6), 3);
@@ -164,6 +169,7 @@ fn saved_credentials_keep_the_clients_of_a_lost_cluster_working() {
     assert!(gateway.can_put(&leader(&new), login, "/app/a"));
 }
 
+#[tag(gate)]
 #[test]
 fn a_restore_passes_the_former_raft_index_or_says_that_clients_must_restart() {
     for binary in binaries() {

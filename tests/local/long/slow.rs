@@ -16,6 +16,7 @@ use quorate_test::{
     output::{assert_contains_all, assert_exit_code},
     scenario::run_strictly,
     slow::{Fault, with_slow_fsync},
+    tag,
     up::Up,
 };
 use quorate_util::subprocess;
@@ -25,6 +26,7 @@ use crate::rolling::fake_etcd;
 
 const TIMED_OUT: i32 = 5;
 
+#[tag(soak)]
 #[test]
 fn every_operation_with_300_ms_for_each_fsync() {
     let (dir, mut up) = (tempfile::tempdir().unwrap(), Up::prepare(&binary(Minor::V3_6), 3));
@@ -44,6 +46,7 @@ fn slow_etcd(dir: &tempfile::TempDir) -> Binary {
     fake_etcd(dir, &etcd.version.to_string(), &script)
 }
 
+#[tag(soak)]
 #[tokio::test]
 async fn slow_trials_of_two_commands_both_finish() {
     let dir = tempfile::tempdir().unwrap();
@@ -64,6 +67,7 @@ async fn slow_trials_of_two_commands_both_finish() {
     assert!(!dir.path().join("trial").exists());
 }
 
+#[tag(soak)]
 #[test]
 fn slow_trials_prevent_neither_an_update_nor_a_restore() {
     let dir = tempfile::tempdir().unwrap();
@@ -95,6 +99,7 @@ fn slow_trials_prevent_neither_an_update_nor_a_restore() {
     });
 }
 
+#[tag(soak)]
 #[test]
 fn a_binary_that_is_slow_to_print_its_version_rejects_no_edit() {
     let dir = tempfile::tempdir().unwrap();
@@ -136,6 +141,7 @@ fn wait_until_outdated(up: &Up) -> String {
     message.into_inner()
 }
 
+#[tag(soak, root)]
 #[test]
 fn a_frozen_disk_is_named_and_the_operation_continues_afterwards() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -163,6 +169,7 @@ fn a_frozen_disk_is_named_and_the_operation_continues_afterwards() {
     assert_eq!(up.names(), names);
 }
 
+#[tag(soak)]
 #[test]
 fn a_suspended_reconciler_confirms_nothing() {
     let up = Up::start(&binary(Minor::V3_6), 3);
@@ -178,6 +185,7 @@ fn a_suspended_reconciler_confirms_nothing() {
     up.succeed(&["scale", "3", "--wait"]);
 }
 
+#[tag(soak, root)]
 #[test]
 fn a_frozen_store_holds_up_no_repair() {
     let (dir, mut up) = (tempfile::tempdir().unwrap(), Up::prepare(&binary(Minor::V3_6), 3));

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 use quorate_pki::Certificate;
 use quorate_plan::{certificates::BACKDATED, version::Minor};
-use quorate_test::{SECONDS, clock::Clock, up::Up};
+use quorate_test::{SECONDS, clock::Clock, tag, up::Up};
 use rustix::process::Signal;
 
 use crate::tls::{
@@ -15,6 +15,7 @@ use crate::tls::{
 
 const HOUR: i64 = 3600;
 
+#[tag(gate)]
 #[test]
 fn one_hour_of_clock_skew_is_tolerated_four_are_reported_and_no_key_is_logged() {
     let clock = Clock::find();
@@ -22,6 +23,7 @@ fn one_hour_of_clock_skew_is_tolerated_four_are_reported_and_no_key_is_logged() 
     four_hours_ahead_is_reported_and_restarts_no_member(up, &clock);
 }
 
+#[tag(gate)]
 #[test]
 fn a_clock_that_is_behind_does_no_harm() {
     let clock = Clock::find();

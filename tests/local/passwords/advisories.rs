@@ -9,7 +9,7 @@ use quorate_test::{
     gateway::{Gateway, user_files},
     in_process::runtime,
     output::{assert_contains_all, assert_exit_code},
-    tree,
+    tag, tree,
     up::{Up, command},
     users::app,
 };
@@ -62,6 +62,7 @@ async fn bypasses(url: &str) -> [bool; 3] {
     [anonymous.txn(nested).await.is_ok(), previous, watched]
 }
 
+#[tag(soak, vulnerable_etcd)]
 #[test]
 fn v3_5_behaves_as_the_table_and_inspect_say() {
     for etcd in [vulnerable(), binary(Minor::V3_5), binary(Minor::V3_6), binary(Minor::V3_7)] {
@@ -121,6 +122,7 @@ fn change_version(up: &mut Up, to: Binary) {
     });
 }
 
+#[tag(soak, vulnerable_etcd)]
 #[test]
 fn v3_5_16_is_not_exposed_by_a_new_cluster_or_a_downgrade() {
     let mut up = refused();
@@ -148,6 +150,7 @@ fn v3_5_16_is_not_exposed_by_a_new_cluster_or_a_downgrade() {
     assert_eq!((member_processes(&up), access(&up)), (before, vec![(true, false); 3]));
 }
 
+#[tag(soak, vulnerable_etcd)]
 #[test]
 fn v3_5_16_that_is_already_exposed_keeps_its_clients_through_a_restore_and_an_upgrade() {
     let mut up = refused();

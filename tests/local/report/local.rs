@@ -18,7 +18,10 @@ use rustix::process::Signal;
 
 use super::{END_OF_LONG_LOG, long_log};
 
-quorate_test::test_each_version!(a_report_has_no_secrets_and_survives_failures);
+quorate_test::test_versions!(
+    a_report_has_no_secrets_and_survives_failures:
+    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+);
 
 fn a_report_has_no_secrets_and_survives_failures(minor: Minor) {
     let slow = if minor == Minor::V3_5 {

@@ -34,7 +34,10 @@ use quorate_test::{
 
 use super::{DAY, UNSET, authority, files_below, read, serves, start, urls};
 
-quorate_test::test_each_version!(untrusted_clients_and_peers_are_rejected);
+quorate_test::test_versions!(
+    untrusted_clients_and_peers_are_rejected:
+    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+);
 
 fn untrusted_clients_and_peers_are_rejected(minor: Minor) {
     // A new cluster uses TLS by default.
@@ -97,7 +100,10 @@ fn untrusted_clients_and_peers_are_rejected(minor: Minor) {
     only_the_owner_reads_keys(&up);
 }
 
-quorate_test::test_each_version!(members_are_observed_without_credentials);
+quorate_test::test_versions!(
+    members_are_observed_without_credentials:
+    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+);
 
 /// Without client TLS the operator has no etcd user, and peers reject a certificate that is issued for
 /// another address. On Kubernetes, that happens when the operator presents a member's certificate.

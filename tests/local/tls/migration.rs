@@ -13,7 +13,10 @@ use super::{
     under_load, urls,
 };
 
-quorate_test::test_each_version!(enable_tls_rotate_cas_and_disable_tls_under_load);
+quorate_test::test_versions!(
+    enable_tls_rotate_cas_and_disable_tls_under_load:
+    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+);
 
 fn enable_tls_rotate_cas_and_disable_tls_under_load(minor: Minor) {
     let up = start(minor, PLAIN);

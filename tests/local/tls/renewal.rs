@@ -28,7 +28,10 @@ fn settled(_: &World, decision: &Decision) -> bool {
     matches!(decision, Decision::Settled)
 }
 
-quorate_test::test_each_version!(certificates_are_renewed_without_a_restart);
+quorate_test::test_versions!(
+    certificates_are_renewed_without_a_restart:
+    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+);
 
 fn certificates_are_renewed_without_a_restart(minor: Minor) {
     let up = prepare(minor, SECURED);

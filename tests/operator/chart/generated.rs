@@ -2,7 +2,10 @@
 
 use std::{fs, path::Path};
 
-use quorate_test::tree::{output_text, path, read, run};
+use quorate_test::{
+    tag,
+    tree::{output_text, path, read, run},
+};
 
 fn files(dir: &Path, root: &Path, found: &mut Vec<String>) {
     for entry in fs::read_dir(dir).unwrap() {
@@ -15,6 +18,7 @@ fn files(dir: &Path, root: &Path, found: &mut Vec<String>) {
     }
 }
 
+#[tag(go_tools)]
 #[test]
 fn generated_files_are_up_to_date() {
     let output = tempfile::tempdir().unwrap();

@@ -2,7 +2,7 @@
 
 use quorate_api as api;
 use quorate_test::{
-    kubectl,
+    kubectl, tag,
     tree::{Objects, objects, only, output_text, path, read, run},
 };
 use serde_json::{Value, json};
@@ -43,6 +43,7 @@ fn overlay(name: &str) -> Objects {
     objects(&output_text(&run(&kubectl::kubectl_path(), &["kustomize", dir.to_str().unwrap()])).unwrap())
 }
 
+#[tag(kubectl)]
 #[test]
 fn the_default_overlay_contains_the_operator_but_no_crds() {
     let rendered = overlay("default");
@@ -53,6 +54,7 @@ fn the_default_overlay_contains_the_operator_but_no_crds() {
     }
 }
 
+#[tag(kubectl)]
 #[test]
 fn the_namespaced_overlay_binds_permissions_in_one_namespace() {
     let rendered = overlay("namespaced");
@@ -83,6 +85,7 @@ fn the_namespaced_overlay_binds_permissions_in_one_namespace() {
     );
 }
 
+#[tag(kubectl)]
 #[test]
 fn the_high_availability_overlay_keeps_replicas_apart() {
     let rendered = overlay("high-availability");

@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, path::Path};
 
 use quorate_api as api;
-use quorate_test::tree::{Objects, objects, only, output_text, read, run, tool};
+use quorate_test::{
+    tag,
+    tree::{Objects, objects, only, output_text, read, run, tool},
+};
 use quorate_util::yaml;
 use serde_json::{Value, json};
 
@@ -15,12 +18,14 @@ fn render(helm: &Path, values: &[&str]) -> Result<Objects, String> {
     output_text(&run(helm, &arguments)).map(|text| objects(&text))
 }
 
+#[tag(go_tools)]
 #[test]
 fn helm_lint_passes() {
     let helm = tool("helm");
     output_text(&run(&helm, &["lint", "--strict", "charts/quorate"])).unwrap();
 }
 
+#[tag(go_tools)]
 #[test]
 fn the_crds_match_the_types_and_have_the_keep_policy() {
     let helm = tool("helm");
@@ -34,6 +39,7 @@ fn the_crds_match_the_types_and_have_the_keep_policy() {
     }
 }
 
+#[tag(go_tools)]
 #[test]
 fn the_crds_are_never_left_out_silently() {
     let links = output_text(&run("find".as_ref(), &["charts", "-type", "l"])).unwrap();
@@ -46,6 +52,7 @@ fn the_crds_are_never_left_out_silently() {
     assert!(error.contains("has no CRDs"), "{error}");
 }
 
+#[tag(go_tools)]
 #[test]
 fn alerts_and_dashboard_match_their_source_files() {
     let helm = tool("helm");
@@ -77,6 +84,7 @@ fn alerts_and_dashboard_match_their_source_files() {
     assert_eq!(shown, file);
 }
 
+#[tag(go_tools)]
 #[test]
 fn releases_share_no_object_wherever_they_are_installed() {
     let helm = tool("helm");
@@ -111,6 +119,7 @@ fn releases_share_no_object_wherever_they_are_installed() {
     }
 }
 
+#[tag(go_tools)]
 #[test]
 fn the_operator_accepts_the_mirror_and_needs_none() {
     let helm = tool("helm");
@@ -131,6 +140,7 @@ fn the_operator_accepts_the_mirror_and_needs_none() {
     quorate::command().try_get_matches_from(words).unwrap();
 }
 
+#[tag(go_tools)]
 #[test]
 fn the_notes_list_the_next_steps() {
     let helm = tool("helm");
@@ -155,6 +165,7 @@ fn the_notes_list_the_next_steps() {
     assert!(!output.contains("helm test"), "{output}");
 }
 
+#[tag(go_tools)]
 #[test]
 fn deletion_protection_is_on_wherever_the_release_can_install_it() {
     let helm = tool("helm");
@@ -172,6 +183,7 @@ fn deletion_protection_is_on_wherever_the_release_can_install_it() {
     }
 }
 
+#[tag(go_tools)]
 #[test]
 fn invalid_values_are_rejected_by_name() {
     let helm = tool("helm");

@@ -2,21 +2,24 @@
 
 use std::path::Path;
 
-use quorate_test::tree;
+use quorate_test::{tag, tree};
 
 use crate::checkout::Checkout;
 
+#[tag(soak, root, container_engine, arm64_build, alone)]
 #[test]
 fn the_images_scale_back_up_restore_and_register() {
     tree::output_text(&tree::run(&tree::path("scripts/check/arm64"), &["run", "images"])).unwrap();
 }
 
+#[tag(soak, root, container_engine, arm64_build, alone)]
 #[test]
 fn the_package_scales_backs_up_restores_and_registers() {
     tree::output_text(&tree::run(&tree::path("scripts/check/arm64"), &["run", "deb"])).unwrap();
 }
 
 /// QEMU emulates `vfork` with `fork`, so a parent does not wait until its child has started.
+#[tag(soak, root, container_engine, arm64_build, alone)]
 #[test]
 fn a_program_always_starts_under_an_emulated_watchdog() {
     let arguments = [
@@ -34,6 +37,7 @@ fn a_program_always_starts_under_an_emulated_watchdog() {
 }
 
 /// An arm64 machine has amd64's C library only from libc6-dev-amd64-cross, so the test hides this machine's libm.
+#[tag(soak, root, container_engine, arm64_build, alone)]
 #[test]
 fn a_static_binary_for_amd64_links_with_the_cross_libraries() {
     let checkout = Checkout::new(&["scripts/build/binaries"]);

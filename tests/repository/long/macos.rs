@@ -3,13 +3,15 @@
 use std::{env, process::Command};
 
 use quorate_plan::version::Minor;
-use quorate_test::{etcd, tree};
+use quorate_test::{etcd, tag, tree};
 
+#[tag(soak)]
 #[test]
 fn the_binaries_compile_for_macos() {
     tree::output_text(&tree::run(&tree::path("scripts/build/macos"), &["check"])).unwrap();
 }
 
+#[tag(soak)]
 #[test]
 fn the_smoke_test_passes_on_linux() {
     let etcd = etcd::binary(Minor::V3_6).path;

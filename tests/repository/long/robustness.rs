@@ -2,8 +2,9 @@
 
 use std::process::Command;
 
-use quorate_test::{tree, up::quorate_path};
+use quorate_test::{tag, tree, up::quorate_path};
 
+#[tag(soak, alone)]
 #[test]
 fn every_operation_is_linearizable() {
     let mut check = Command::new(tree::path("scripts/check/robustness"));

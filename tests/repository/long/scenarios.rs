@@ -2,8 +2,9 @@
 
 use std::{fs, process::Command};
 
-use quorate_test::{ports::PortRange, tree};
+use quorate_test::{ports::PortRange, tag, tree};
 
+#[tag(soak)]
 #[test]
 fn the_recording_shows_a_scale_out_and_a_repair() {
     let (file, ports) = (tempfile::NamedTempFile::new().unwrap(), PortRange::claim());

@@ -1,5 +1,7 @@
 //! Further cases of [`crate::backups`].
 
+use quorate_test::tag;
+
 use crate::backups::{DECLARING, continue_change_log, restored, store, target, written};
 
 /// The builds whose stores are in format 2.
@@ -7,6 +9,7 @@ fn builds() -> impl Iterator<Item = &'static str> {
     ["08effe3"].into_iter().chain(DECLARING)
 }
 
+#[tag(gate)]
 #[test]
 fn every_target_in_a_store_of_format_2_is_restored_exactly() {
     for commit in builds() {
@@ -19,6 +22,7 @@ fn every_target_in_a_store_of_format_2_is_restored_exactly() {
     }
 }
 
+#[tag(gate)]
 #[test]
 fn a_cluster_continues_its_change_log_of_format_2() {
     for commit in builds() {

@@ -2,10 +2,11 @@
 
 use std::{env, fs, path::PathBuf};
 
-use quorate_test::registrator::eventually;
+use quorate_test::{registrator::eventually, tag};
 
 use crate::registrator::{Host, SIGNATURES, fixture, path};
 
+#[tag(soak, last_release)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_fixture_is_what_e2e7a12_writes() {
     let released = env::var_os("QUORATE_RELEASED");

@@ -1,7 +1,8 @@
 //! The change log recorder and the extra backups follow the leading agent.
 
-use quorate_test::hosts::Hosts;
+use quorate_test::{hosts::Hosts, tag};
 
+#[tag(gate)]
 #[test]
 fn another_host_records_and_takes_extra_backups_when_the_leading_host_dies() {
     let (hosts, store) = (Hosts::prepare(3), "/var/lib/quorate/store");

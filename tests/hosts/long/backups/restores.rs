@@ -3,11 +3,13 @@
 use quorate_test::{
     age::{Key, SECRET},
     hosts::{Hosts, MEMBERS, assert_refused, etcds, succeeded},
+    tag,
     users::app,
 };
 
 use crate::RATE;
 
+#[tag(gate)]
 #[test]
 fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() {
     let hosts = Hosts::prepare(3);
@@ -50,6 +52,7 @@ fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() 
     assert_eq!(value(), "kept\n");
 }
 
+#[tag(gate)]
 #[test]
 fn an_encrypted_backup_restores_the_cas_and_the_login() {
     let hosts = Hosts::prepare(3);
@@ -101,6 +104,7 @@ fn an_encrypted_backup_restores_the_cas_and_the_login() {
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]).trim(), SECRET);
 }
 
+#[tag(gate)]
 #[test]
 fn the_writes_just_before_a_shutdown_are_restored() {
     let hosts = Hosts::prepare(3);
@@ -148,6 +152,7 @@ fn the_writes_just_before_a_shutdown_are_restored() {
     assert_eq!([&extras["lineage"]["parent"]["timeline"], &extras["lineage"]["replaces"]], [&former; 2]);
 }
 
+#[tag(gate)]
 #[test]
 fn a_database_is_recovered_if_every_wal_is_damaged() {
     let hosts = Hosts::start(3);
@@ -173,6 +178,7 @@ fn a_database_is_recovered_if_every_wal_is_damaged() {
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]).trim(), "in-a-damaged-record");
 }
 
+#[tag(gate)]
 #[test]
 fn the_last_host_recovers_and_the_others_rejoin_as_new_members() {
     let hosts = Hosts::start(3);

@@ -9,12 +9,14 @@ use std::{
 use quorate_test::{
     clock::Clock,
     hosts::{Hosts, etcds},
+    tag,
 };
 
 fn spec(store: &str) -> String {
     format!("size: 3, backup: {{store: {{url: 'file://{store}'}}, schedule: 0 0 29 2 *}}")
 }
 
+#[tag(soak)]
 #[test]
 fn a_store_in_a_directory_is_used_only_where_it_is_shared() {
     let (hosts, failed) = (Hosts::prepare(3), RefCell::new(Vec::new()));

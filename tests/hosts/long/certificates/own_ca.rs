@@ -5,8 +5,10 @@ use std::{fs, path::Path, process::Command};
 use quorate_test::{
     hosts::{Hosts, MEMBERS, succeeded},
     old::{Etcdctl, certificates},
+    tag,
 };
 
+#[tag(gate)]
 #[test]
 fn the_ca_is_replaced_and_renewed_under_load() {
     let hosts = Hosts::prepare(3);

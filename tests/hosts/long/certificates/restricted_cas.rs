@@ -2,7 +2,10 @@
 
 use std::{fs, path::Path, process::Command};
 
-use quorate_test::hosts::{Hosts, MEMBERS, assert_refused, succeeded};
+use quorate_test::{
+    hosts::{Hosts, MEMBERS, assert_refused, succeeded},
+    tag,
+};
 use tempfile::TempDir;
 
 use crate::{RATE, finish_planned_load, long::helpers::processes};
@@ -27,6 +30,7 @@ fn manifest(hosts: &Hosts, ca: &Path, names: &str) -> String {
     hosts.edited_manifest(&spec, 3, |text| format!("{text}tls: {{folder: {}}}\n", ca.display()))
 }
 
+#[tag(gate)]
 #[test]
 fn a_ca_either_works_or_reaches_no_member() {
     let hosts = Hosts::start(3);
@@ -57,6 +61,7 @@ fn a_ca_either_works_or_reaches_no_member() {
     finish_planned_load(&hosts, "a CA with name constraints");
 }
 
+#[tag(gate)]
 #[test]
 fn the_client_ca_replaces_a_deleted_peer_ca() {
     let hosts = Hosts::prepare(3);

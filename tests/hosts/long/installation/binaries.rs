@@ -6,8 +6,10 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::{binary, former_default},
     hosts::{Hosts, assert_refused, succeeded},
+    tag,
 };
 
+#[tag(soak, former_etcd)]
 #[test]
 fn no_other_release_is_installed_or_started_under_the_name_of_a_version() {
     let (hosts, newer) = (Hosts::prepare(3), binary(Minor::V3_7));
@@ -42,6 +44,7 @@ fn no_other_release_is_installed_or_started_under_the_name_of_a_version() {
     assert_eq!(hosts.wait_healthy(), members);
 }
 
+#[tag(soak, former_etcd)]
 #[test]
 fn a_manifest_without_a_version_takes_the_offered_release_and_keeps_it() {
     let (hosts, former) = (Hosts::prepare(3), former_default());

@@ -2,11 +2,12 @@
 
 use quorate_test::{
     hosts::{Hosts, succeeded},
-    users,
+    tag, users,
 };
 
 const SHARED: &str = "/var/lib/quorate-users";
 
+#[tag(soak)]
 #[test]
 fn a_service_reads_only_its_own_credentials_and_learns_of_their_renewal() {
     let hosts = Hosts::prepare(3);

@@ -1,7 +1,11 @@
 //! Further cases of [`crate::setup`].
 
-use quorate_test::hosts::{Hosts, MEMBERS, assert_refused};
+use quorate_test::{
+    hosts::{Hosts, MEMBERS, assert_refused},
+    tag,
+};
 
+#[tag(soak)]
 #[test]
 fn host_problems_are_reported_before_the_cluster_forms() {
     let hosts = Hosts::prepare(3);

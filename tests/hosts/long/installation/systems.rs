@@ -9,6 +9,7 @@ use quorate_standalone::hosts::{
 use quorate_test::{
     hosts::{Hosts, MEMBERS, assert_refused, etcds, succeeded},
     in_process::runtime,
+    tag,
 };
 
 const BINARY: &str = "/usr/local/bin/quorate";
@@ -27,6 +28,7 @@ fn uninstall(hosts: &Hosts) -> String {
     reported.into_inner()
 }
 
+#[tag(soak)]
 #[test]
 fn any_login_shell_works_with_and_without_sudo() {
     let hosts = Hosts::bare(3);
@@ -63,6 +65,7 @@ fn any_login_shell_works_with_and_without_sudo() {
     }
 }
 
+#[tag(soak)]
 #[test]
 fn other_builds_are_detected_and_uninstalling_keeps_the_users_files() {
     let hosts = Hosts::bare(3);

@@ -5,7 +5,7 @@ use std::fs;
 use quorate_test::{
     hosts::{Hosts, MEMBERS, assert_refused, succeeded},
     old::{Etcdctl, certificates, tls_flags},
-    users,
+    tag, users,
 };
 use tempfile::TempDir;
 
@@ -88,6 +88,7 @@ impl SourceCluster {
     }
 }
 
+#[tag(gate)]
 #[test]
 fn old_client_certificates_keep_working_and_no_address_is_opened() {
     let old = SourceCluster::start(2379, |_| true);
@@ -110,6 +111,7 @@ fn old_client_certificates_keep_working_and_no_address_is_opened() {
     old.assert_adopted_privately();
 }
 
+#[tag(gate)]
 #[test]
 fn clients_with_only_a_password_keep_working_until_certificates_are_required() {
     let old =
@@ -134,6 +136,7 @@ fn clients_with_only_a_password_keep_working_until_certificates_are_required() {
     assert_eq!(old.etcdctl(&old.certificate()).run("get before --print-value-only"), "yes");
 }
 
+#[tag(gate)]
 #[test]
 fn a_client_url_that_new_members_cannot_serve_blocks_the_adoption() {
     let old = SourceCluster::with_loopback("http", 2379, |_| true);
@@ -151,6 +154,7 @@ fn a_client_url_that_new_members_cannot_serve_blocks_the_adoption() {
     assert_refused(&output, 0, "host3 will no longer listen on http://127.0.0.1:2379");
 }
 
+#[tag(gate)]
 #[test]
 fn listen_urls_are_found_in_the_environment_and_in_a_configuration_file() {
     let hosts = Hosts::prepare(3);

@@ -1,11 +1,15 @@
 //! An adoption that cannot succeed removes no member.
 
-use quorate_test::hosts::{Hosts, assert_refused};
+use quorate_test::{
+    hosts::{Hosts, assert_refused},
+    tag,
+};
 
 use crate::long::helpers::{grow_database, processes};
 
 const ADOPT: &str = "size: 3, bootstrap: {adopt: true}";
 
+#[tag(gate)]
 #[test]
 fn an_adoption_needs_reachable_peer_urls_and_room() {
     let hosts = Hosts::prepare(3);
@@ -45,6 +49,7 @@ fn an_adoption_needs_reachable_peer_urls_and_room() {
     });
 }
 
+#[tag(gate)]
 #[test]
 fn an_adoption_moves_no_member_to_a_spare() {
     let hosts = Hosts::prepare(4);

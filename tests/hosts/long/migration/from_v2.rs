@@ -9,6 +9,7 @@ use quorate_test::{
     etcd::{binary, wait_until},
     hosts::{Hosts, assert_refused, succeeded},
     shell::link_binaries,
+    tag,
     terminal::Terminal,
     tree,
 };
@@ -103,6 +104,7 @@ fn upgrade(hosts: &Hosts, terminal: &Terminal) {
     }
 }
 
+#[tag(soak, container_engine)]
 #[test]
 fn etcd_3_3_with_v2_keys_becomes_an_adopted_cluster_on_3_6() {
     let new = binary(Minor::V3_5);

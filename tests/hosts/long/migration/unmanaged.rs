@@ -8,10 +8,12 @@ use quorate_test::{
     hosts::{Hosts, assert_refused, succeeded},
     load::Load,
     old::{Etcdctl, Watcher, at},
+    tag,
 };
 
 use crate::{RATE, finish_planned_load};
 
+#[tag(gate)]
 #[test]
 fn members_are_adopted_one_at_a_time() {
     let hosts = Hosts::prepare(3);
@@ -37,6 +39,7 @@ fn members_are_adopted_one_at_a_time() {
     finish_planned_load(&hosts, "adoption and switch to TLS");
 }
 
+#[tag(gate)]
 #[test]
 fn source_members_keep_serving_while_the_new_hosts_are_disconnected() {
     let hosts = Hosts::prepare(6);

@@ -1,9 +1,13 @@
 //! Clones of a host, real changes of address, and the quorum check of commands.
 
-use quorate_test::hosts::{Hosts, assert_refused, succeeded};
+use quorate_test::{
+    hosts::{Hosts, assert_refused, succeeded},
+    tag,
+};
 
 const IS_CLEAN: &str = "! pgrep -x 'quorate|etcd' && [ ! -e /var/lib/quorate ]";
 
+#[tag(gate)]
 #[test]
 fn a_clone_never_votes_and_no_command_ends_the_quorum() {
     let hosts = Hosts::prepare(4);
@@ -46,6 +50,7 @@ fn a_clone_never_votes_and_no_command_ends_the_quorum() {
     [1, 2, 4, 6].iter().for_each(|host| _ = hosts.sh(*host, IS_CLEAN));
 }
 
+#[tag(gate)]
 #[test]
 fn hosts_with_dns_names_boot_without_a_quorum_but_their_clones_do_not() {
     let mut hosts = Hosts::start(3);

@@ -1,11 +1,15 @@
 //! Disks that are emptied, full or not mounted.
 
-use quorate_test::hosts::{Hosts, MEMBERS, assert_refused};
+use quorate_test::{
+    hosts::{Hosts, MEMBERS, assert_refused},
+    tag,
+};
 
 use crate::RATE;
 
 const KILL: &str = "pkill -KILL -x etcd";
 
+#[tag(gate)]
 #[test]
 fn a_member_whose_data_is_gone_is_replaced() {
     let hosts = Hosts::start(3);
@@ -31,6 +35,7 @@ fn a_member_whose_data_is_gone_is_replaced() {
     hosts.finish_load("emptied").assert_most_acknowledged("emptied");
 }
 
+#[tag(gate)]
 #[test]
 fn the_advice_for_a_new_machine_with_the_name_of_a_dead_host_works() {
     let hosts = Hosts::prepare(4);
@@ -53,6 +58,7 @@ fn the_advice_for_a_new_machine_with_the_name_of_a_dead_host_works() {
     });
 }
 
+#[tag(gate)]
 #[test]
 fn a_member_whose_disk_is_full_or_not_mounted_is_waited_for() {
     let hosts = Hosts::prepare(3);

@@ -4,10 +4,12 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use quorate_test::{
     corruption::branch_children,
     hosts::{Hosts, MEMBERS, assert_refused, succeeded},
+    tag,
 };
 
 use crate::{RATE, long::helpers::processes};
 
+#[tag(gate)]
 #[test]
 fn only_data_that_is_proven_damaged_is_given_up() {
     let hosts = Hosts::start(3);
@@ -64,6 +66,7 @@ fn only_data_that_is_proven_damaged_is_given_up() {
     hosts.finish_load("unreadable and damaged data");
 }
 
+#[tag(gate)]
 #[test]
 fn uploads_do_not_disturb_each_other() {
     let hosts = Hosts::start(3);

@@ -12,6 +12,7 @@ use quorate_test::{
     MILLIS, SECONDS,
     etcd::{binary, wait_until},
     hosts::{Hosts, assert_refused},
+    tag,
 };
 
 use crate::RATE;
@@ -56,6 +57,7 @@ fn power_cycle_after(
     }
 }
 
+#[tag(gate)]
 #[test]
 fn the_leading_agent_fails_at_each_step_of_scaling() {
     let hosts = Hosts::start(5);
@@ -76,6 +78,7 @@ fn the_leading_agent_fails_at_each_step_of_scaling() {
     hosts.finish_load("scale").assert_most_acknowledged("scale");
 }
 
+#[tag(gate)]
 #[test]
 fn the_leading_agent_fails_at_each_step_of_an_upgrade() {
     let hosts = Hosts::prepare(3);
@@ -102,6 +105,7 @@ fn the_leading_agent_fails_at_each_step_of_an_upgrade() {
     hosts.finish_load("upgrade").assert_most_acknowledged("upgrade");
 }
 
+#[tag(gate)]
 #[test]
 fn clients_delete_all_keys_change_them_and_fill_the_database() {
     let hosts = Hosts::prepare(3);
@@ -149,6 +153,7 @@ fn clients_delete_all_keys_change_them_and_fill_the_database() {
     (1..=3).for_each(|host| hosts.wait_on(host, "[ -s /var/lib/quorate/users/user0/tls.key ]"));
 }
 
+#[tag(gate)]
 #[test]
 fn edits_that_cannot_work_fail_a_dry_run_and_restart_no_member() {
     let hosts = Hosts::start(3);
@@ -174,6 +179,7 @@ fn edits_that_cannot_work_fail_a_dry_run_and_restart_no_member() {
     assert_eq!(processes(), before);
 }
 
+#[tag(gate)]
 #[test]
 fn removing_the_version_withdraws_an_upgrade_that_was_rejected() {
     let hosts = Hosts::start(3);
@@ -188,6 +194,7 @@ fn removing_the_version_withdraws_an_upgrade_that_was_rejected() {
     assert_eq!(hosts.wait("the spec", |status| status.is("Ready")).version, Some(old));
 }
 
+#[tag(gate)]
 #[test]
 fn a_leader_key_with_the_lease_of_a_client_is_deleted() {
     let hosts = Hosts::start(3);
@@ -203,6 +210,7 @@ fn a_leader_key_with_the_lease_of_a_client_is_deleted() {
     assert_eq!(hosts.etcdctl(&["get", "/other", "--print-value-only"]), "kept\n");
 }
 
+#[tag(gate)]
 #[test]
 fn a_wait_for_a_size_fails_when_someone_else_reverts_it() {
     let hosts = Hosts::start(5);

@@ -12,6 +12,7 @@ use quorate_test::{
     etcd::{binary, wait_until},
     hosts::Hosts,
     load::connect_with,
+    tag,
     up::Up,
 };
 use rustix::process::Signal;
@@ -50,6 +51,7 @@ fn reports(status: &ClusterStatus, member: &str) -> bool {
             .is_some_and(|found| found.reason() == Some(Reason::OutOfMemory) && names(&found.message))
 }
 
+#[tag(soak)]
 #[test]
 fn in_local_mode() {
     let up = Up::start(&binary(Minor::V3_6), 3);
@@ -66,6 +68,7 @@ fn in_local_mode() {
     up.wait("the kill to be reported", HANG_TIMEOUT, |status| reports(status, victim));
 }
 
+#[tag(soak)]
 #[test]
 fn on_hosts() {
     let hosts = Hosts::start(3);

@@ -3,10 +3,12 @@
 use quorate_test::{
     hosts::Hosts,
     scenario::{hosts::HOSTS, inactive_peers},
+    tag,
 };
 
 use crate::long::helpers::processes;
 
+#[tag(gate)]
 #[test]
 fn the_leader_is_not_restarted_until_the_followers_reach_each_other() {
     let hosts = Hosts::start(3);
@@ -40,6 +42,7 @@ fn the_leader_is_not_restarted_until_the_followers_reach_each_other() {
     assert_ne!(processes(&hosts)[leader - 1], before[leader - 1]);
 }
 
+#[tag(gate)]
 #[test]
 fn members_change_although_etcd_has_marked_peers_as_inactive() {
     inactive_peers::run(&mut Hosts::prepare(HOSTS), &[]);

@@ -5,10 +5,12 @@ use std::{thread::sleep, time::Instant};
 use quorate_test::{
     SECONDS,
     hosts::{Hosts, MEMBERS, assert_refused},
+    tag,
 };
 
 use crate::RATE;
 
+#[tag(gate)]
 #[test]
 fn a_host_is_off_for_a_minute_and_another_permanently() {
     let hosts = Hosts::start(4);
@@ -38,6 +40,7 @@ fn a_host_is_off_for_a_minute_and_another_permanently() {
     hosts.finish_load("power").assert_most_acknowledged("power");
 }
 
+#[tag(gate)]
 #[test]
 fn the_leading_agent_is_disconnected_and_hosts_reboot_together() {
     let hosts = Hosts::start(3);

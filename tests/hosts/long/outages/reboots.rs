@@ -3,10 +3,12 @@
 use quorate_test::{
     etcd::wait_until,
     hosts::{Hosts, MEMBERS, assert_refused, succeeded},
+    tag,
 };
 
 use crate::{RATE, finish_planned_load};
 
+#[tag(gate)]
 #[test]
 fn a_drained_or_paused_member_stays_stopped() {
     let hosts = Hosts::start(3);
@@ -51,6 +53,7 @@ fn a_drained_or_paused_member_stays_stopped() {
     assert_eq!(hosts.wait_healthy(), members);
 }
 
+#[tag(gate)]
 #[test]
 fn an_agent_leads_after_all_data_disks_are_rolled_back() {
     let hosts = Hosts::prepare(3);

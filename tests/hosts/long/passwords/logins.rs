@@ -6,9 +6,11 @@ use quorate_test::{
     clients::SERVER_ONLY,
     gateway::{Gateway, user_files},
     hosts::{Hosts, succeeded},
+    tag,
     users::app,
 };
 
+#[tag(gate)]
 #[test]
 fn every_host_gets_the_password_and_etcd_never_stores_it() {
     let hosts = Hosts::prepare(3);

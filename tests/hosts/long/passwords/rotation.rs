@@ -7,6 +7,7 @@ use quorate_test::{
     etcd::wait_until,
     hosts::{Hosts, assert_refused, succeeded},
     in_process::runtime,
+    tag,
     users::app,
 };
 
@@ -26,6 +27,7 @@ fn can_write(hosts: &Hosts, user: &str, password: &str) -> bool {
     command.output().unwrap().status.success()
 }
 
+#[tag(gate)]
 #[test]
 fn a_password_rotation_locks_out_only_a_removed_host() {
     let hosts = Hosts::prepare(4);

@@ -13,6 +13,7 @@ use quorate_test::{
     MILLIS,
     hosts::{Hosts, MEMBERS, etcds, number},
     sweep::{self, Cell, Fault, Member, Observation, Operation, Scope, Selection, State, Subject, probes},
+    tag,
 };
 use tempfile::TempDir;
 
@@ -22,6 +23,7 @@ use super::{
     helpers::grow_database,
 };
 
+#[tag(gate)]
 #[test]
 fn no_operation_makes_a_fault_worse() {
     sweep::run::<Cluster>(Selection::Covering);

@@ -1,6 +1,9 @@
 //! Nothing that only backups or metrics need keeps etcd from running, and a crash of etcd is in the journal.
 
-use quorate_test::hosts::{Hosts, MEMBERS, assert_refused};
+use quorate_test::{
+    hosts::{Hosts, MEMBERS, assert_refused},
+    tag,
+};
 
 use super::{ALL, etcd_pids, on_all};
 
@@ -28,6 +31,7 @@ chmod +x /sbin/mount.share
 systemctl daemon-reload
 systemctl start /mnt/share"#;
 
+#[tag(soak, systemd_hosts, heavy)]
 #[test]
 fn a_backup_share_that_is_down_or_hung_stops_only_the_backups() {
     let hosts = Hosts::with_systemd(3);
@@ -83,6 +87,7 @@ fn a_backup_share_that_is_down_or_hung_stops_only_the_backups() {
     assert_eq!(on_all(&hosts, "find /etc/systemd -name '*quorate*'"), ["", "", ""]);
 }
 
+#[tag(soak, systemd_hosts, heavy)]
 #[test]
 fn etcd_ignores_the_settings_of_the_agent_and_its_crashes_are_in_the_journal() {
     let hosts = Hosts::with_systemd(3);

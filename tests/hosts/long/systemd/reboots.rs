@@ -1,9 +1,13 @@
 //! Reboots and power losses, with the data on the root disk, on a mounted disk and behind a symlink.
 
-use quorate_test::hosts::{Hosts, MEMBERS, succeeded};
+use quorate_test::{
+    hosts::{Hosts, MEMBERS, succeeded},
+    tag,
+};
 
 use super::{ALL, RATE, assert_stays_stopped, etcd_pids, on_all, reboot_cleanly, reboot_leader};
 
+#[tag(soak, systemd_hosts, heavy)]
 #[test]
 fn members_stop_cleanly_and_start_only_when_they_should() {
     let hosts = Hosts::with_systemd(4);

@@ -1,11 +1,12 @@
 //! The tutorial for hosts, run by an ordinary user on a fourth host.
 
-use quorate_test::{hosts::Hosts, pages::Page, systemd::package};
+use quorate_test::{hosts::Hosts, pages::Page, systemd::package, tag};
 
 use super::{ALL, on_all};
 
 const WORKSTATION: usize = 4;
 
+#[tag(soak, systemd_hosts, heavy)]
 #[test]
 fn the_tutorial_runs_and_uninstalling_leaves_nothing() {
     let hosts = Hosts::with_systemd(WORKSTATION);

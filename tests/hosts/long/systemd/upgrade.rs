@@ -5,12 +5,14 @@ use std::mem::replace;
 use quorate_test::{
     etcd::wait_until,
     hosts::{Hosts, assert_refused, succeeded},
+    tag,
     up::release,
     users::user,
 };
 
 use super::{ALL, RATE, etcd_pids, on_all, reboot_leader};
 
+#[tag(soak, systemd_hosts, last_release, heavy)]
 #[test]
 fn an_upgrade_from_e2e7a12_restarts_no_member() {
     let mut hosts = Hosts::with_systemd(3);

@@ -1,10 +1,14 @@
 //! Planned changes: adding and removing hosts, address changes, CA rotation and agent restarts.
 
 use quorate_plan::status::ClusterStatus;
-use quorate_test::hosts::{Hosts, MEMBERS, assert_refused};
+use quorate_test::{
+    hosts::{Hosts, MEMBERS, assert_refused},
+    tag,
+};
 
 use crate::{RATE, finish_planned_load};
 
+#[tag(gate)]
 #[test]
 fn a_fourth_host_joins_a_member_moves_and_an_address_changes() {
     let hosts = Hosts::prepare(4);
@@ -49,6 +53,7 @@ fn a_fourth_host_joins_a_member_moves_and_an_address_changes() {
     hosts.finish_load("address change");
 }
 
+#[tag(gate)]
 #[test]
 fn cas_are_rotated() {
     let hosts = Hosts::prepare(3);
@@ -73,6 +78,7 @@ fn cas_are_rotated() {
 }
 
 /// Mimics containers: etcd exits with its agent, and `up` finds the agents already running.
+#[tag(gate)]
 #[test]
 fn agents_with_stop_member_stop_without_failing_writes() {
     let hosts = Hosts::prepare(3);

@@ -12,6 +12,7 @@ use quorate_test::{
     etcd::EXTREME_OPTIONS,
     hosts::{Hosts, MEMBERS, assert_refused, succeeded},
     output::assert_contains_all,
+    tag,
 };
 
 use crate::long::helpers::processes;
@@ -104,6 +105,7 @@ fn assert_has_key(hosts: &Hosts) {
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]), "kept\n");
 }
 
+#[tag(gate)]
 #[test]
 fn a_creation_an_adoption_and_a_migration_fail_before_they_change_anything() {
     let hosts = Hosts::prepare(4);
@@ -130,6 +132,7 @@ fn a_creation_an_adoption_and_a_migration_fail_before_they_change_anything() {
     hosts.up(adopt, 3);
 }
 
+#[tag(gate)]
 #[test]
 fn an_unformed_cluster_gives_up_a_host_and_takes_a_corrected_spec() {
     let hosts = with_faulty_etcd_on(4);
@@ -146,6 +149,7 @@ fn an_unformed_cluster_gives_up_a_host_and_takes_a_corrected_spec() {
     hosts.wait_healthy();
 }
 
+#[tag(gate)]
 #[test]
 fn an_unformed_cluster_forgets_the_only_host_that_may_lead() {
     let hosts = with_faulty_etcd_on(4);
@@ -162,6 +166,7 @@ fn an_unformed_cluster_forgets_the_only_host_that_may_lead() {
     assert_eq!(hosts.wait_healthy(), members);
 }
 
+#[tag(gate)]
 #[test]
 fn an_edit_repairs_failing_members_without_a_leading_agent() {
     let hosts = with_faulty_etcd();
@@ -189,6 +194,7 @@ fn an_edit_repairs_failing_members_without_a_leading_agent() {
     assert_has_key(&hosts);
 }
 
+#[tag(gate)]
 #[test]
 fn a_restored_member_returns_from_an_edit_that_passed_its_trial() {
     let hosts = with_faulty_etcd();
@@ -202,6 +208,7 @@ fn a_restored_member_returns_from_an_edit_that_passed_its_trial() {
     assert_has_key(&hosts);
 }
 
+#[tag(gate)]
 #[test]
 fn a_restore_uses_only_a_configuration_that_passes_its_trial() {
     let hosts = with_faulty_etcd();
@@ -235,6 +242,7 @@ fn a_restore_uses_only_a_configuration_that_passes_its_trial() {
 }
 
 /// Earlier releases recorded no configuration, and restored with the spec's even if it was rejected.
+#[tag(gate)]
 #[test]
 fn an_edit_repairs_a_restored_member_that_has_never_served() {
     let hosts = with_faulty_etcd();
@@ -268,6 +276,7 @@ fn an_edit_repairs_a_restored_member_that_has_never_served() {
     assert_has_key(&hosts);
 }
 
+#[tag(gate)]
 #[test]
 fn a_leader_commits_an_edit_that_was_stored_behind_a_partition() {
     let hosts = Hosts::start(3);
@@ -286,6 +295,7 @@ fn a_leader_commits_an_edit_that_was_stored_behind_a_partition() {
     (1..=3).for_each(|host| _ = hosts.sh(host, &format!("grep FAULT {MEMBERS}/*/member.yaml")));
 }
 
+#[tag(gate)]
 #[test]
 fn options_with_which_no_agent_can_be_elected_can_be_reverted() {
     let hosts = with_faulty_etcd();
@@ -303,6 +313,7 @@ fn options_with_which_no_agent_can_be_elected_can_be_reverted() {
     assert_has_key(&hosts);
 }
 
+#[tag(gate, alone)]
 #[test]
 fn extreme_options_can_be_reverted() {
     let hosts = Hosts::start(3);

@@ -7,6 +7,7 @@ use std::{
 
 use quorate_test::{
     hosts::{Hosts, assert_refused, etcds, succeeded},
+    tag,
     up::quorate_path,
     users,
 };
@@ -31,6 +32,7 @@ fn up_on_terminal(hosts: &Hosts, manifest: &str, response: &str) -> Output {
     child.wait_with_output().unwrap()
 }
 
+#[tag(gate)]
 #[test]
 fn a_wrong_manifest_changes_nothing_without_notice() {
     let hosts = Hosts::prepare(4);
@@ -88,6 +90,7 @@ fn a_wrong_manifest_changes_nothing_without_notice() {
     );
 }
 
+#[tag(gate)]
 #[test]
 fn uninstalling_deletes_a_member_only_on_request() {
     let hosts = Hosts::prepare(4);

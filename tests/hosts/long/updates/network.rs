@@ -3,8 +3,10 @@
 use quorate_test::{
     hosts::{Hosts, MEMBERS, assert_refused, succeeded},
     old::{Etcdctl, certificates},
+    tag,
 };
 
+#[tag(gate)]
 #[test]
 fn a_private_cluster_with_its_own_ca_moves_to_new_addresses_and_to_names() {
     let mut hosts = Hosts::prepare(3);

@@ -3,13 +3,14 @@
 use kube::ResourceExt;
 use quorate_api::EtcdBackup;
 use quorate_kubernetes::labels;
-use quorate_test::{kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace};
+use quorate_test::{kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace, tag};
 
 use crate::{
     adoption::{etcdctl, until},
     backup::s3,
 };
 
+#[tag(gate, object_store)]
 #[test]
 fn a_backup_in_s3_is_restored_in_another_namespace() {
     let (home, other) =
@@ -47,6 +48,7 @@ fn a_backup_in_s3_is_restored_in_another_namespace() {
 }
 
 /// The message comes from reading the Secret, and not from a Pod that has failed to start.
+#[tag(gate, object_store)]
 #[test]
 fn the_status_names_a_missing_secret_of_the_store() {
     let namespace = TestNamespace::with_cluster("quorate-no-secret", 3);

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Output};
 
-use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, tree};
+use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, tag, tree};
 use serde_json::Value;
 
 use crate::{adoption::until, backup::s3};
@@ -15,6 +15,7 @@ fn quorate(arguments: &[&str], settings: &[(String, String)]) -> Output {
     command.envs(settings.iter().cloned()).output().unwrap()
 }
 
+#[tag(gate, object_store)]
 #[test]
 fn an_encrypted_backup_restores_the_data_and_the_cas() {
     let (home, other) = (TestNamespace::new("quorate-encrypted"), TestNamespace::new("quorate-decrypted"));

@@ -17,6 +17,7 @@ use quorate_test::{
         PVC,
         namespace::{TestNamespace, secret},
     },
+    tag,
 };
 
 use crate::{adoption::until, restore::refused};
@@ -95,6 +96,7 @@ fn restore_from_the_history(namespace: &TestNamespace) -> String {
     good
 }
 
+#[tag(gate, object_store)]
 #[test]
 fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
     let namespace = TestNamespace::new("quorate-keys");
@@ -164,6 +166,7 @@ fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
     until("the Pod of a killed command exits", phase, |phase| phase != "Running");
 }
 
+#[tag(gate, object_store)]
 #[test]
 fn the_password_identifies_the_administrator_if_the_certificate_does_not() {
     let namespace = TestNamespace::new("quorate-keys-password");

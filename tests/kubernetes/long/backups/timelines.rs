@@ -7,6 +7,7 @@ use quorate_plan::status::{ClusterStatus, ConditionType};
 use quorate_test::{
     SECONDS,
     kubernetes::{PVC, namespace::TestNamespace},
+    tag,
 };
 
 use crate::{
@@ -16,6 +17,7 @@ use crate::{
     timelines::{RARELY, has_range, lose, recorders, request_check, wait_restorable},
 };
 
+#[tag(gate, object_store)]
 #[test]
 fn an_empty_cluster_does_not_hide_the_backups_of_a_lost_one() {
     let namespace = TestNamespace::with_cluster("quorate-timelines", 3);
@@ -67,6 +69,7 @@ fn an_empty_cluster_does_not_hide_the_backups_of_a_lost_one() {
     assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "kept");
 }
 
+#[tag(gate, object_store)]
 #[test]
 fn the_status_follows_a_changed_secret_and_an_emptied_store() {
     let namespace = TestNamespace::with_cluster("quorate-store-check", 3);

@@ -18,6 +18,7 @@ use quorate_test::{
     kubernetes::namespace::{TestNamespace, addresses, secret},
     load::Load,
     scenario::inactive_peers,
+    tag,
     tree::tool,
     users::app,
 };
@@ -133,6 +134,7 @@ fn assert_no_failed_write(load: Load) {
     assert_eq!((outcome.rejected, outcome.lost), (0, 0));
 }
 
+#[tag(soak, cert_manager)]
 #[test]
 fn certificates_are_renewed_and_follow_two_renewals_of_the_ca() {
     let namespace = TestNamespace::new("quorate-cert-manager");
@@ -196,6 +198,7 @@ fn certificates_are_renewed_and_follow_two_renewals_of_the_ca() {
     assert!(secret(&namespace, "demo-tls-source").is_none());
 }
 
+#[tag(soak, cert_manager)]
 #[test]
 fn certificates_that_would_outlive_their_ca_are_renewed_early() {
     let namespace = TestNamespace::new("quorate-ca-expiry");
@@ -226,6 +229,7 @@ fn certificates_that_would_outlive_their_ca_are_renewed_early() {
     anonymous.assert_refused();
 }
 
+#[tag(soak, cert_manager)]
 #[test]
 fn the_source_of_certificates_changes_without_plain_text() {
     let namespace = TestNamespace::new("quorate-tls-source");
@@ -269,6 +273,7 @@ fn the_source_of_certificates_changes_without_plain_text() {
 }
 
 /// The operator has no peer certificate of its own, and the members' certificate is not valid on loopback.
+#[tag(soak, root, cert_manager)]
 #[test]
 fn members_change_although_etcd_has_marked_peers_as_inactive() {
     const TLS: &str =

@@ -10,6 +10,7 @@ use quorate_plan::status::ClusterStatus;
 use quorate_test::{
     keys::assert_no_key_is_exposed,
     kubernetes::namespace::{TestNamespace, secret},
+    tag,
 };
 
 use crate::{
@@ -41,6 +42,7 @@ fn reload_delay(namespace: &TestNamespace, member: &str, known: &mut Process) ->
     (shows != *first).then(|| created.map(|created| created.elapsed()).unwrap_or_default())
 }
 
+#[tag(gate)]
 #[test]
 fn cas_are_rotated_under_load() {
     let namespace = TestNamespace::new("quorate-tls-rotation");

@@ -5,6 +5,7 @@ use quorate_pki::Request;
 use quorate_test::{
     gateway::Gateway,
     kubernetes::namespace::{TestNamespace, addresses, secret},
+    tag,
     users::app,
 };
 use serde_json::json;
@@ -20,6 +21,7 @@ use crate::{
 
 /// With authentication enabled and no client certificate, etcd rejects most of the operator's requests and
 /// returns the member list only to peers.
+#[tag(gate)]
 #[test]
 fn authentication_with_external_peer_certificates_keeps_all_members_in_service() {
     let namespace = TestNamespace::new("quorate-tls-users");
@@ -60,6 +62,7 @@ fn authentication_with_external_peer_certificates_keeps_all_members_in_service()
     });
 }
 
+#[tag(gate)]
 #[test]
 fn server_side_tls_with_certificates_in_secrets_is_never_open_during_a_restore() {
     let home = TestNamespace::new("quorate-tls-server-only");
@@ -105,6 +108,7 @@ fn server_side_tls_with_certificates_in_secrets_is_never_open_during_a_restore()
 }
 
 /// The operator's etcd user is the common name of its certificate, and a backup has the users of its time.
+#[tag(gate)]
 #[test]
 fn a_backup_is_restored_after_a_change_of_the_source() {
     let (home, authority) = (TestNamespace::new("quorate-tls-renamed"), authority("ours"));
@@ -162,6 +166,7 @@ fn a_backup_is_restored_after_a_change_of_the_source() {
 }
 
 /// Only the operator can replace the lost member, and only a new certificate gives the operator the role for that.
+#[tag(gate)]
 #[test]
 fn a_corrected_certificate_is_used_while_a_member_is_down() {
     let (home, authority) = (TestNamespace::new("quorate-tls-locked-out"), authority("ours"));

@@ -4,10 +4,12 @@ use k8s_openapi::api::core::v1::Secret;
 use quorate_test::{
     keys::assert_no_key_is_exposed,
     kubernetes::namespace::{TestNamespace, secret},
+    tag,
 };
 
 use crate::tls::{eventually, restarts};
 
+#[tag(gate)]
 #[test]
 fn a_lost_or_corrupt_ca_is_reported_and_not_regenerated() {
     let namespace = TestNamespace::new("quorate-tls-authority");

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use quorate_pki::{Ca, Certificate, Issued, SecretKey};
-use quorate_test::{kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace};
+use quorate_test::{kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace, tag};
 
 use crate::{
     adoption::{delete, until},
@@ -21,6 +21,7 @@ fn wake(namespace: &TestNamespace) {
         .must(&["annotate", "--overwrite", "etcd", "demo", &format!("woken={}", Timestamp::now())], "");
 }
 
+#[tag(gate)]
 #[test]
 fn without_any_secret_no_pod_is_deleted_and_the_advice_works() {
     let namespace = cluster("quorate-no-secrets", MANAGED);
@@ -48,6 +49,7 @@ fn without_any_secret_no_pod_is_deleted_and_the_advice_works() {
     assert_key_is_kept(&namespace);
 }
 
+#[tag(gate)]
 #[test]
 fn lost_cas_are_replaced_by_disabling_and_enabling_tls() {
     let namespace = cluster("quorate-no-cas", MANAGED);
@@ -91,6 +93,7 @@ fn with_malformed_policies(ca: &Ca, like: &Issued) -> Issued {
     }
 }
 
+#[tag(gate)]
 #[test]
 fn a_certificate_is_verified_and_must_work_on_one_member_first() {
     let (namespace, ca) = (TestNamespace::new("quorate-trial"), authority("ours"));

@@ -5,6 +5,8 @@ use quorate_test::kubernetes::{
     namespace::TestNamespace,
 };
 
+use quorate_test::tag;
+
 use crate::{
     load_report::planned,
     tls::{DISABLED, TLS_MIGRATION_TIMEOUT},
@@ -13,6 +15,7 @@ use crate::{
 /// TLS only.
 const MANAGED: &str = "size: 3\ntls: {peer: {mode: Managed}, client: {mode: Managed}}";
 
+#[tag(gate)]
 #[test]
 fn a_cluster_moves_to_tls_and_back_under_load() {
     let namespace = TestNamespace::with_cluster("quorate-tls-moves", 3);

@@ -1,9 +1,13 @@
 //! Further cases of [`crate::tls`].
 
-use quorate_test::kubernetes::namespace::{TestNamespace, secret};
+use quorate_test::{
+    kubernetes::namespace::{TestNamespace, secret},
+    tag,
+};
 
 use crate::tls::eventually;
 
+#[tag(gate)]
 #[test]
 fn a_secret_of_another_owner_is_not_modified() {
     let namespace = TestNamespace::new("quorate-tls-foreign");

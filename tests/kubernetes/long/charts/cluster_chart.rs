@@ -7,6 +7,7 @@ use quorate_kubernetes::labels;
 use quorate_test::{
     kubectl::Namespace,
     kubernetes::namespace::{TestNamespace, secret},
+    tag,
     tree::{output_text, run, tool},
 };
 use serde_json::Value;
@@ -113,6 +114,7 @@ pub(super) fn assert_a_refused_uninstall_deletes_nothing() {
     assert_eq!(release.get(&left, "{.items[*].metadata.name}"), "");
 }
 
+#[tag(soak)]
 #[test]
 fn an_upgrade_adds_the_hook_for_a_cluster_that_was_labeled_with_kubectl() {
     let namespace = Namespace::create("quorate-chart-hook");
@@ -132,6 +134,7 @@ fn an_upgrade_adds_the_hook_for_a_cluster_that_was_labeled_with_kubectl() {
     assert!(!has_hook_after_upgrade());
 }
 
+#[tag(soak)]
 #[test]
 fn a_release_is_upgraded_without_restarts_and_keeps_its_data_when_uninstalled() {
     let release = Release::new();
@@ -185,6 +188,7 @@ fn a_release_is_upgraded_without_restarts_and_keeps_its_data_when_uninstalled() 
     assert!(release.etcdctl().contains("hello"));
 }
 
+#[tag(soak)]
 #[test]
 fn the_status_names_what_a_rollback_leaves_in_place() {
     let release = Release::new();

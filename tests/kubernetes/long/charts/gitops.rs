@@ -11,6 +11,7 @@ use quorate_plan::status::{
 use quorate_test::{
     kubernetes::{PVC, namespace::TestNamespace},
     pages::Page,
+    tag,
     tree::{self, output_text, run, tool},
 };
 use quorate_util::yaml;
@@ -108,6 +109,7 @@ fn fail_to_deploy(flux: &Flux<'_>, objects: &[&Value]) -> String {
     condition(&status, "Ready")["message"].to_string()
 }
 
+#[tag(soak, flux)]
 #[test]
 fn a_kustomization_reports_a_rejected_commit_and_applies_its_revert() {
     let namespace = TestNamespace::new("quorate-kustomization");
@@ -140,6 +142,7 @@ fn a_kustomization_reports_a_rejected_commit_and_applies_its_revert() {
     assert!(namespace.status("demo").holds(Ready));
 }
 
+#[tag(soak, flux)]
 #[test]
 fn a_kustomization_keeps_the_requests_of_the_command_and_a_forced_recreation_keeps_the_data() {
     let namespace = TestNamespace::new("quorate-force");
@@ -173,6 +176,7 @@ fn a_kustomization_keeps_the_requests_of_the_command_and_a_forced_recreation_kee
     assert_eq!(etcdctl(&namespace, &["get", "kept", "--print-value-only"]), "yes");
 }
 
+#[tag(soak, flux)]
 #[test]
 fn a_helm_release_survives_a_retry_and_a_late_secret_and_rolls_a_rejected_edit_back() {
     let namespace = TestNamespace::new("quorate-helm-release");
@@ -229,6 +233,7 @@ fn assert_stalled(result: Result<String, String>, cause: &str) {
     assert!(!error.contains("deadline exceeded"), "{error}");
 }
 
+#[tag(soak, flux)]
 #[test]
 fn helm_waits_for_a_late_secret_and_fails_for_a_stalled_cluster() {
     let namespace = TestNamespace::new("quorate-helm-wait");

@@ -3,6 +3,7 @@
 use quorate_test::{
     kubectl::{Namespace, TIMEOUT_FLAG},
     kubernetes::reader::workstation,
+    tag,
 };
 
 use crate::operator_chart::{
@@ -11,6 +12,7 @@ use crate::operator_chart::{
     wait_recreated,
 };
 
+#[tag(soak, uninstalls)]
 #[test]
 fn a_chart_from_git_is_installed_upgraded_rolled_back_and_reinstalled() {
     let (clusters, _other) = (Namespace::create("quorate-helm-git"), RemovedOperator::remove());

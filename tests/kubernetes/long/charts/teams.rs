@@ -5,6 +5,7 @@ use std::fs;
 use quorate_test::{
     kubectl::{CommandOutput, Namespace, TIMEOUT_FLAG},
     kubernetes::namespace::TestNamespace,
+    tag,
 };
 use quorate_util::yaml;
 use serde_json::{Value, json};
@@ -71,6 +72,7 @@ impl Team {
     }
 }
 
+#[tag(soak)]
 #[test]
 fn a_namespace_administrator_manages_a_protected_cluster() {
     let team = Team::new();

@@ -14,6 +14,7 @@ use quorate_test::{
         namespace::TestNamespace,
     },
     scenario::run_strictly,
+    tag,
 };
 
 use super::{
@@ -45,6 +46,7 @@ fn recorder_node(site: &Site) -> String {
     site.namespace.kubectl.must(&args, "")
 }
 
+#[tag(soak, nodes, object_store)]
 #[test]
 fn every_operation_a_drain_and_a_dead_node_under_a_default_deny_policy() {
     let mut site = site("quorate-cloud", &NODES);
@@ -82,6 +84,7 @@ fn every_operation_a_drain_and_a_dead_node_under_a_default_deny_policy() {
     restore_after_loss(&mut site, |_| {});
 }
 
+#[tag(soak, nodes, object_store)]
 #[test]
 fn the_store_follows_a_restore_that_cannot_run_beside_the_recorder() {
     let mut site = site("quorate-store", &NODES);

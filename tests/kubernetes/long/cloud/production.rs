@@ -10,7 +10,7 @@ use quorate_test::{
         namespace::{TestNamespace, until_all_gone},
         reader::Reader,
     },
-    tree,
+    tag, tree,
 };
 use serde_json::json;
 
@@ -34,6 +34,7 @@ impl Drop for Cleanup<'_> {
     }
 }
 
+#[tag(soak, nodes, object_store)]
 #[test]
 fn the_production_example_serves_its_application_and_has_encrypted_backups() {
     let reader = Reader::new("quorate-production");

@@ -6,6 +6,8 @@ use quorate_test::kubernetes::{
     namespace::TestNamespace,
 };
 
+use quorate_test::tag;
+
 use crate::long::resources::wait_for_reason;
 
 fn request_memory(namespace: &TestNamespace, storage: &str, kibibytes: u64) {
@@ -31,6 +33,7 @@ fn outgrow_node(namespace: &TestNamespace, storage: &str, percent: u64) -> Vec<O
     pods
 }
 
+#[tag(soak, nodes, object_store)]
 #[test]
 fn a_member_whose_resize_does_not_fit_gets_a_pod_on_another_node() {
     let namespace = TestNamespace::new("quorate-outgrown");
@@ -41,6 +44,7 @@ fn a_member_whose_resize_does_not_fit_gets_a_pod_on_another_node() {
     assert_eq!(namespace.pod_uids().iter().filter(|uid| pods.contains(uid)).count(), 2);
 }
 
+#[tag(soak, nodes, object_store)]
 #[test]
 fn a_member_on_a_local_volume_keeps_serving_until_it_is_replaced() {
     let namespace = TestNamespace::new("quorate-pinned");
@@ -59,6 +63,7 @@ fn a_member_on_a_local_volume_keeps_serving_until_it_is_replaced() {
     namespace.wait_applied();
 }
 
+#[tag(soak, nodes, object_store)]
 #[test]
 fn a_request_larger_than_the_node_stops_no_member_on_a_local_volume() {
     let namespace = TestNamespace::new("quorate-oversized");

@@ -3,7 +3,7 @@
 use std::fs;
 
 use quorate_test::{
-    SECONDS, corruption::duplicate_child, kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace,
+    SECONDS, corruption::duplicate_child, kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace, tag,
 };
 
 use crate::{
@@ -24,6 +24,7 @@ fn limit_pvcs(namespace: &TestNamespace) {
         .must(&["wait", "resourcequota/team", enforced, TIMEOUT_FLAG], "");
 }
 
+#[tag(gate)]
 #[test]
 fn a_user_who_cannot_read_the_data_stops_the_update_and_the_member_returns() {
     let namespace = cluster("quorate-user", "size: 3");
@@ -39,6 +40,7 @@ fn a_user_who_cannot_read_the_data_stops_the_update_and_the_member_returns() {
     assert_key_is_kept(&namespace);
 }
 
+#[tag(gate)]
 #[test]
 fn members_on_deleted_pvcs_are_rescued_with_every_key() {
     let namespace = cluster("quorate-rescue", "size: 3");
@@ -67,6 +69,7 @@ fn members_on_deleted_pvcs_are_rescued_with_every_key() {
     until("evictions are allowed again", || namespace.evict(&namespace.follower()).ok, |allowed| *allowed);
 }
 
+#[tag(gate)]
 #[test]
 fn deleting_the_pvc_of_a_member_that_cannot_start_declares_its_data_lost() {
     let namespace = cluster("quorate-declared", "size: 3");
@@ -81,6 +84,7 @@ fn deleting_the_pvc_of_a_member_that_cannot_start_declares_its_data_lost() {
     assert_key_is_kept(&namespace);
 }
 
+#[tag(gate)]
 #[test]
 fn a_damaged_database_is_named_and_replaced() {
     let namespace = cluster("quorate-damaged", "size: 3\netcd: {snapshotCount: 10}");
@@ -112,6 +116,7 @@ fn a_damaged_database_is_named_and_replaced() {
     assert_key_is_kept(&namespace);
 }
 
+#[tag(gate)]
 #[test]
 fn pods_that_lost_their_owners_are_replaced_one_at_a_time() {
     let namespace = cluster("quorate-ownerless", "size: 3");

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use quorate_test::kubernetes::namespace::TestNamespace;
+use quorate_test::{kubernetes::namespace::TestNamespace, tag};
 
 use crate::adoption::until;
 
@@ -59,6 +59,7 @@ impl Drop for FreeNode<'_> {
     }
 }
 
+#[tag(gate)]
 #[test]
 fn a_member_that_is_replaced_goes_to_a_free_node() {
     let namespace = TestNamespace::new("quorate-free");

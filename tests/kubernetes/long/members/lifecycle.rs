@@ -10,10 +10,12 @@ use quorate_test::{
         pressure::{WITH_BACKUPS, create_backup_volume},
     },
     load::{RATE, connect},
+    tag,
 };
 
 use crate::load_report::{planned, unplanned};
 
+#[tag(gate)]
 #[test]
 fn the_leader_is_removed_without_a_gap() {
     let namespace = TestNamespace::with_cluster("quorate-leader", 3);
@@ -74,6 +76,7 @@ fn drain(namespace: &TestNamespace) -> usize {
     refused
 }
 
+#[tag(gate)]
 #[test]
 fn a_drain_during_membership_changes_never_breaks_quorum() {
     let namespace = TestNamespace::with_cluster("quorate-drain", 3);
@@ -93,6 +96,7 @@ fn a_drain_during_membership_changes_never_breaks_quorum() {
     }
 }
 
+#[tag(gate)]
 #[test]
 fn deleting_a_namespace_causes_no_warning() {
     let namespace = TestNamespace::new("quorate-deleted");

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::RATE};
+use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::RATE, tag};
 
 use crate::{
     consistency::assert_one_state,
@@ -11,6 +11,7 @@ use crate::{
     storage::volume_dir,
 };
 
+#[tag(gate)]
 #[test]
 fn all_pods_deleted_at_once_come_back_with_the_data() {
     let namespace = TestNamespace::with_cluster("quorate-all", 3);
@@ -48,6 +49,7 @@ fn kill(member: &str) {
     assert!(killed.success(), "found no process for {member}");
 }
 
+#[tag(gate)]
 #[test]
 fn an_emptied_data_directory_never_loses_an_acknowledged_write() {
     let namespace = TestNamespace::with_cluster("quorate-emptied", 3);

@@ -1,12 +1,13 @@
 //! Further cases of [`crate::moves`].
 
-use quorate_test::{kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace};
+use quorate_test::{kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace, tag};
 
 use crate::{
     adoption::etcdctl,
     moves::{wait_for_progress, wait_until_replaced},
 };
 
+#[tag(gate)]
 #[test]
 fn a_member_is_removed_first_only_if_that_frees_the_quota() {
     let namespace = TestNamespace::with_cluster("quorate-quota", 3);

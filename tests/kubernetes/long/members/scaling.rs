@@ -3,7 +3,7 @@
 use std::thread;
 
 use quorate_kubernetes::labels;
-use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::RATE, voters::VoterWatch};
+use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::RATE, tag, voters::VoterWatch};
 
 use crate::{
     adoption::until,
@@ -13,6 +13,7 @@ use crate::{
     storage::spec,
 };
 
+#[tag(gate)]
 #[test]
 fn members_are_replaced_one_by_one_for_larger_volumes_under_load() {
     let namespace = TestNamespace::new("quorate-larger");
@@ -54,6 +55,7 @@ fn members_are_replaced_one_by_one_for_larger_volumes_under_load() {
     assert!(sizes.len() == 3 && sizes.iter().all(|(requested, _)| requested == "2Gi"), "{sizes:?}");
 }
 
+#[tag(gate)]
 #[test]
 fn a_wait_fails_when_someone_else_takes_the_request_back() {
     let namespace = TestNamespace::with_cluster("quorate-reverted", 3);

@@ -2,10 +2,11 @@
 
 use std::{fs, process::Command};
 
-use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace};
+use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, tag};
 
 use crate::{load_report::unplanned, storage::Volumes};
 
+#[tag(gate, root)]
 #[test]
 fn a_full_volume_is_reported_and_its_member_kept() {
     let namespace = TestNamespace::new("quorate-full");
@@ -54,6 +55,7 @@ fn set_node_id(namespace: &TestNamespace, name: &str) {
     namespace.kubectl.must(&["label", "node", "node1", "--overwrite", &label], "");
 }
 
+#[tag(gate)]
 #[test]
 fn a_member_on_a_permanently_lost_node_is_replaced() {
     let namespace = TestNamespace::new("quorate-node");
@@ -119,6 +121,7 @@ fn replaced(namespace: &TestNamespace, lost: &str, description: &str) {
     unplanned(description, elapsed, &load.finish());
 }
 
+#[tag(gate)]
 #[test]
 fn a_member_whose_volume_was_deleted_is_replaced() {
     let namespace = TestNamespace::new("quorate-volume");

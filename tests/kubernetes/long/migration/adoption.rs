@@ -2,12 +2,13 @@
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::{ResourceExt, api::ListParams};
-use quorate_test::kubernetes::namespace::TestNamespace;
+use quorate_test::{kubernetes::namespace::TestNamespace, tag};
 
 use crate::adoption::{delete, etcdctl, has_key, until};
 
 const ADOPT: &str = "size: 3\nbootstrap: {adopt: true}";
 
+#[tag(gate)]
 #[test]
 fn one_volume_is_enough_to_adopt_the_data() {
     let namespace = TestNamespace::with_cluster("quorate-one", 3);
@@ -23,6 +24,7 @@ fn one_volume_is_enough_to_adopt_the_data() {
     assert!(status.members.iter().any(|member| member.name == names[2]), "{status:?}");
 }
 
+#[tag(gate)]
 #[test]
 fn volumes_are_deleted_or_retained_according_to_the_last_deletion_policy() {
     let namespace = TestNamespace::with_cluster("quorate-policy", 3);
@@ -43,6 +45,7 @@ fn volumes_are_deleted_or_retained_according_to_the_last_deletion_policy() {
     until("the PVCs were deleted", || namespace.pvcs(), Vec::is_empty);
 }
 
+#[tag(gate)]
 #[test]
 fn a_service_of_another_owner_is_not_modified() {
     let namespace = TestNamespace::new("quorate-foreign");
@@ -68,6 +71,7 @@ fn a_service_of_another_owner_is_not_modified() {
     namespace.wait_ready("demo", 3);
 }
 
+#[tag(gate)]
 #[test]
 fn a_namespace_is_deleted_without_hanging_even_when_etcd_is_down() {
     let namespace = TestNamespace::with_cluster("quorate-namespace", 3);
@@ -79,6 +83,7 @@ fn a_namespace_is_deleted_without_hanging_even_when_etcd_is_down() {
         .must(&["delete", "namespace", namespace.kubectl.name(), "--timeout=300s"], "");
 }
 
+#[tag(gate)]
 #[test]
 fn a_member_object_that_is_deleted_is_recreated_from_its_volume() {
     let namespace = TestNamespace::with_cluster("quorate-object", 3);

@@ -8,6 +8,7 @@ use quorate_test::{
     kubernetes::namespace::{TestNamespace, rate_or, secret},
     load::Load,
     old::{at, certificates},
+    tag,
     users::user,
 };
 use serde_json::json;
@@ -18,6 +19,7 @@ use crate::{
 };
 
 /// etcd-io/etcd-operator also creates clusters like this one.
+#[tag(gate)]
 #[test]
 fn a_plaintext_cluster_is_migrated_and_exported() {
     let namespace = TestNamespace::new("quorate-join");
@@ -102,6 +104,7 @@ fn a_plaintext_cluster_is_migrated_and_exported() {
 }
 
 /// Mirrors Bitnami's chart: a root password, JWT tokens, and the Service among each member's client URLs.
+#[tag(gate)]
 #[test]
 fn a_password_protected_cluster_is_migrated_upgraded_and_backed_up() {
     let (namespace, keys) = (TestNamespace::new("quorate-join-login"), certificates("DNS:none"));

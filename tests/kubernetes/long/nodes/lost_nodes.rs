@@ -6,6 +6,8 @@ use quorate_test::kubernetes::{
     namespace::TestNamespace,
 };
 
+use quorate_test::tag;
+
 use super::{follow, reported};
 use crate::{
     adoption::{etcdctl, until},
@@ -14,6 +16,7 @@ use crate::{
 
 const POLICY: &str = "store: {claimName: backups}, schedule: 0 0 29 2 *";
 
+#[tag(soak, nodes)]
 #[test]
 fn another_recorder_starts_when_its_node_dies() {
     let namespace = TestNamespace::new("quorate-recorder");
@@ -43,6 +46,7 @@ fn another_recorder_starts_when_its_node_dies() {
     assert!(listed.contains("restorable  1-2"), "{listed}");
 }
 
+#[tag(soak, nodes)]
 #[test]
 fn a_wiped_node_that_returns_under_its_name_does_not_prevent_a_recovery() {
     let namespace = cluster("quorate-wiped", 3, LOCAL);

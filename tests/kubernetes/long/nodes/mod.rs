@@ -15,6 +15,7 @@ use quorate_test::{
         namespace::TestNamespace,
     },
     load::RATE,
+    tag,
 };
 
 use crate::{adoption::until, consistency::assert_one_state, load_report::interrupted};
@@ -63,6 +64,7 @@ fn wait_until_not_ready(namespace: &TestNamespace, node: &str) {
         .must(&["wait", "node", node, "--for=condition=Ready=Unknown", TIMEOUT_FLAG], "");
 }
 
+#[tag(gate, nodes)]
 #[test]
 fn a_dead_node_is_named_and_its_member_is_replaced_once_the_node_is_out_of_service() {
     let namespace = cluster("quorate-dead", 3, LOCAL);
@@ -106,6 +108,7 @@ fn a_dead_node_is_named_and_its_member_is_replaced_once_the_node_is_out_of_servi
     assert_one_state(&namespace, "a node is lost");
 }
 
+#[tag(soak, nodes)]
 #[test]
 fn a_member_leaves_the_service_if_its_node_shuts_down_without_reporting_its_pods() {
     let namespace = cluster("quorate-shutdown", 3, LOCAL);
@@ -127,6 +130,7 @@ fn a_member_leaves_the_service_if_its_node_shuts_down_without_reporting_its_pods
     until("the member is back in the Service", || endpoints().len(), |count| *count == 3);
 }
 
+#[tag(soak, nodes)]
 #[test]
 fn a_member_whose_node_is_lost_before_its_first_start_is_discarded() {
     let namespace = cluster("quorate-unborn", 3, LOCAL);
@@ -148,6 +152,7 @@ fn a_member_whose_node_is_lost_before_its_first_start_is_discarded() {
     assert_one_state(&namespace, "a new member's node is lost");
 }
 
+#[tag(soak, nodes)]
 #[test]
 fn members_that_cannot_move_outlast_the_loss_of_the_api_server() {
     let namespace = cluster("quorate-api", 3, "storage: {emptyDir: {}}");
@@ -202,6 +207,7 @@ fn members_that_cannot_move_outlast_the_loss_of_the_api_server() {
     assert_eq!(namespace.pod_uids(), before, "no member is evicted");
 }
 
+#[tag(gate, nodes)]
 #[test]
 fn a_lost_majority_is_distinguished_from_a_partitioned_operator() {
     let namespace = cluster("quorate-majority", 3, LOCAL);
@@ -237,6 +243,7 @@ fn a_lost_majority_is_distinguished_from_a_partitioned_operator() {
     assert_one_state(&namespace, "two nodes lose power");
 }
 
+#[tag(soak, nodes)]
 #[test]
 fn a_zone_can_be_lost_and_scaling_in_keeps_the_spread() {
     let namespace = cluster("quorate-zones", 5, LOCAL);

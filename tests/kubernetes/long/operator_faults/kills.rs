@@ -1,7 +1,7 @@
 //! The operator is killed repeatedly in the middle of its work, and loses its in-memory state each time.
 
 use quorate_kubernetes::labels::REPLACE_DATA;
-use quorate_test::SECONDS;
+use quorate_test::{SECONDS, tag};
 use serde_json::json;
 
 use super::{
@@ -40,6 +40,7 @@ fn through(
     scenario.report("settled");
 }
 
+#[tag(gate, no_operator)]
 #[test]
 fn the_operator_is_killed_after_each_write_under_tls() {
     let scenario = Scenario::under_tls("quorate-kill-after");
@@ -53,6 +54,7 @@ fn the_operator_is_killed_after_each_write_under_tls() {
     through(&scenario, |_| Script::kill_at(1, true), roll, 5);
 }
 
+#[tag(gate, no_operator)]
 #[test]
 fn the_operator_is_killed_before_its_second_write_and_responses_are_lost() {
     let scenario = Scenario::under_tls("quorate-kill-before");
@@ -70,6 +72,7 @@ fn the_operator_is_killed_before_its_second_write_and_responses_are_lost() {
     through(&scenario, script, replace, 6);
 }
 
+#[tag(gate, no_operator)]
 #[test]
 fn the_operator_is_killed_after_each_write_of_a_recovery() {
     let scenario = Scenario::new("quorate-kill-restore");

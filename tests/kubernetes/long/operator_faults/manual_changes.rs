@@ -1,6 +1,6 @@
 //! Manual changes to a running cluster's objects and to its EtcdCluster.
 
-use quorate_test::SECONDS;
+use quorate_test::{SECONDS, tag};
 use serde_json::{Value, json};
 
 use super::{
@@ -35,6 +35,7 @@ fn recreate_pod(scenario: &Scenario, name: &str) {
     });
 }
 
+#[tag(gate, no_operator)]
 #[test]
 fn members_stay_managed_after_manual_changes_to_their_objects() {
     let scenario = Scenario::under_tls("quorate-people");
@@ -88,6 +89,7 @@ fn members_stay_managed_after_manual_changes_to_their_objects() {
     scenario.assert_nothing_lost();
 }
 
+#[tag(gate, no_operator)]
 #[test]
 fn an_exported_manifest_restores_its_cluster_despite_interruptions() {
     let scenario = Scenario::new("quorate-exported");

@@ -7,6 +7,7 @@ use quorate_api::EtcdCluster;
 use quorate_test::{
     SECONDS,
     kubernetes::namespace::{IN_PLAIN_TEXT, TestNamespace},
+    tag,
 };
 
 use super::{proxy::Proxy, script::Script};
@@ -25,6 +26,7 @@ fn reconciled(namespace: &TestNamespace) -> usize {
     list.items.iter().filter(reconciled).count()
 }
 
+#[tag(gate, no_operator)]
 #[test]
 fn clusters_on_later_pages_are_reconciled() {
     let namespace = TestNamespace::new("quorate-pages");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_test::{SECONDS, etcd::wait_until};
+use quorate_test::{SECONDS, etcd::wait_until, tag};
 
 use super::{
     observation::Observation,
@@ -43,6 +43,7 @@ fn assert_removes_nothing(scenario: &Scenario, description: &str, stale: &Lists,
     scenario.report(&format!("{description}: writes {:?}", operator.connection.writes()));
 }
 
+#[tag(gate, no_operator)]
 #[test]
 fn stale_lists_cause_no_deletion() {
     let scenario = Scenario::new("quorate-stale");

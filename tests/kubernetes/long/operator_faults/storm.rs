@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_test::SECONDS;
+use quorate_test::{SECONDS, tag};
 
 use super::{
     observation::Observation,
@@ -21,6 +21,7 @@ fn storm() -> Script {
     Script { faults: 20, watches, ..Script::default() }
 }
 
+#[tag(gate, no_operator)]
 #[test]
 fn the_cluster_converges_after_a_fault_storm() {
     let scenario = Scenario::new("quorate-storm");

@@ -3,10 +3,11 @@
 use std::time::Instant;
 
 use quorate_plan::status::ClusterStatus;
-use quorate_test::{HANG_TIMEOUT, SECONDS, kubernetes::namespace::TestNamespace};
+use quorate_test::{HANG_TIMEOUT, SECONDS, kubernetes::namespace::TestNamespace, tag};
 
 use super::{scenario::Scenario, script::Script};
 
+#[tag(gate, no_operator)]
 #[test]
 fn two_operators_without_leader_election_do_no_harm() {
     let scenario = Scenario::new("quorate-two");
@@ -33,6 +34,7 @@ fn two_operators_without_leader_election_do_no_harm() {
     scenario.assert_nothing_lost();
 }
 
+#[tag(gate, no_operator)]
 #[test]
 fn only_the_leader_writes_and_an_unreadable_member_blocks_only_its_own_cluster() {
     let scenario = Scenario::new("quorate-elected");

@@ -7,6 +7,7 @@ use quorate_test::{
     etcd::wait_until,
     kubernetes::namespace::TestNamespace,
     scenario::{Platform, Setup, run},
+    tag,
 };
 
 use self::site::{SECURE, Site};
@@ -17,11 +18,13 @@ fn site() -> Site {
     Site::new(TestNamespace::new("quorate-check"), class.as_deref(), "")
 }
 
+#[tag(soak)]
 #[test]
 fn every_operation_works_with_tls_and_authentication() {
     run(&mut site(), Setup { tls: true, auth: true });
 }
 
+#[tag(soak)]
 #[test]
 fn members_can_be_evicted_one_after_another() {
     let site = site();
@@ -40,6 +43,7 @@ fn members_can_be_evicted_one_after_another() {
     assert!(names.iter().all(|name| site.get(name).is_some()));
 }
 
+#[tag(soak)]
 #[test]
 fn a_store_on_one_disk_serves_a_restore_without_quorum() {
     let mut site = site();

@@ -1,10 +1,11 @@
 //! Members that are down, changes that are stuck, and backups that fail.
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType};
-use quorate_test::kubernetes::pressure::leader_client;
+use quorate_test::{kubernetes::pressure::leader_client, tag};
 
 use super::site::Site;
 
+#[tag(soak, object_store)]
 #[test]
 fn members_changes_and_backups_are_diagnosed_and_repaired() {
     let site = Site::start("quorate-runbooks", "tls: {}");

@@ -1,7 +1,10 @@
 //! A database that is full, and members with inconsistent data.
 
 use quorate_plan::status::MemberStatus;
-use quorate_test::corruption::{WRITTEN, corrupt};
+use quorate_test::{
+    corruption::{WRITTEN, corrupt},
+    tag,
+};
 
 use super::site::{ETCDCTL, Site};
 
@@ -25,6 +28,7 @@ fn assert_writable(site: &Site) {
     site.put_and_record("again");
 }
 
+#[tag(soak, object_store)]
 #[test]
 fn each_method_makes_a_full_database_writable() {
     const DEFRAGMENT: &str = "troubleshooting/database-full#defragment-manually";
@@ -71,6 +75,7 @@ fn each_method_makes_a_full_database_writable() {
 }
 
 /// This cluster's administrator logs in with a password.
+#[tag(soak, object_store)]
 #[test]
 fn the_data_of_the_only_correct_member_is_kept() {
     const KEEP: &str = "troubleshooting/data-inconsistency#keep-the-correct-data";

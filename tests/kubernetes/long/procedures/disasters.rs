@@ -3,7 +3,7 @@
 use std::fs;
 
 use jiff::Timestamp;
-use quorate_test::users::app;
+use quorate_test::{tag, users::app};
 use quorate_util::yaml;
 use serde_json::{Value, json};
 
@@ -33,6 +33,7 @@ fn assert_recovered(site: &Site, value: &str) {
     assert_eq!(site.get(), value);
 }
 
+#[tag(soak, object_store)]
 #[test]
 fn a_cluster_survives_the_loss_of_its_quorum_a_bad_write_and_the_loss_of_all_members() {
     const RECOVER: &str = "troubleshooting/disaster-recovery#recover-from-permanent-quorum-loss";
@@ -97,6 +98,7 @@ fn recreate(site: &Site, section: Option<&str>) {
     site.terminal.sh("kubectl apply -n prod -f demo.yaml");
 }
 
+#[tag(soak, object_store)]
 #[test]
 fn a_cluster_returns_after_each_kind_of_total_loss() {
     const GITOPS: &str = "guides/gitops#write-one-manifest-for-the-first-day-and-for-a-disaster";

@@ -11,6 +11,7 @@ use quorate_test::{
     kubectl::TIMEOUT_FLAG,
     kubernetes::{namespace::secret, reader::Reader},
     load::connect_with,
+    tag,
     up::Up,
 };
 use quorate_util::yaml;
@@ -22,6 +23,7 @@ const SCHEDULE: &str = "guides/backup#schedule-backups";
 const IN_PLACE: &str = "guides/restore#restore-in-place-to-a-point-in-time";
 const COPY: &str = "guides/restore#restore-into-a-new-cluster";
 
+#[tag(soak, object_store, alone)]
 #[test]
 fn a_namespace_administrator_follows_the_guides_for_a_month() {
     let reader = Reader::new("quorate-month");
@@ -76,6 +78,7 @@ fn a_namespace_administrator_follows_the_guides_for_a_month() {
     });
 }
 
+#[tag(soak, object_store, alone)]
 #[test]
 fn the_cluster_of_the_tutorial_gets_a_client_and_a_rehearsal_of_an_encrypted_restore() {
     let reader = Reader::new("quorate-first-day");
@@ -298,6 +301,7 @@ spec:
     volumeMounts: [{name: data, mountPath: /data}]
 ";
 
+#[tag(soak, object_store, alone)]
 #[test]
 fn a_namespace_administrator_follows_the_migration_guide() {
     const MIGRATE: &str = "guides/migrate#migrate-a-running-cluster";

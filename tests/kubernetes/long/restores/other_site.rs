@@ -5,10 +5,12 @@ use std::process::Command;
 use quorate_test::{
     SECONDS,
     kubernetes::{namespace::TestNamespace, operator},
+    tag,
 };
 
 use crate::{adoption::etcdctl, backup::s3};
 
+#[tag(gate, object_store)]
 #[test]
 fn a_cluster_waits_for_the_replica_and_starts_from_an_extra_backup() {
     let (home, other) =

@@ -7,6 +7,7 @@ use quorate_test::{
     cloud::Cloud,
     kubernetes::namespace::{TestNamespace, secret},
     pages::Page,
+    tag,
     tree::{output_text, run, tool},
 };
 use serde_json::json;
@@ -116,6 +117,7 @@ impl Site {
     }
 }
 
+#[tag(gate, object_store, heavy)]
 #[test]
 fn the_manifest_returns_from_the_pvcs_or_else_from_the_backups_or_else_is_new() {
     let site = Site::new("quorate-recreate");
@@ -157,6 +159,7 @@ fn the_manifest_returns_from_the_pvcs_or_else_from_the_backups_or_else_is_new() 
     assert_eq!(value(home), "");
 }
 
+#[tag(gate, object_store, heavy)]
 #[test]
 fn pvcs_that_are_older_than_the_backups_are_refused() {
     let site = Site::new("quorate-outdated");
@@ -192,6 +195,7 @@ fn pvcs_that_are_older_than_the_backups_are_refused() {
     assert_eq!(value(home), "newer");
 }
 
+#[tag(gate, object_store, heavy)]
 #[test]
 fn too_few_pvcs_with_data_are_refused_until_one_is_chosen() {
     let site = Site::new("quorate-minority");
@@ -244,6 +248,7 @@ impl Release {
     }
 }
 
+#[tag(gate, object_store, heavy)]
 #[test]
 fn a_release_returns_from_the_pvcs_or_else_from_the_backups_or_else_is_new() {
     let release = Release::new("quorate-reinstall");
@@ -272,6 +277,7 @@ fn a_release_returns_from_the_pvcs_or_else_from_the_backups_or_else_is_new() {
     assert_eq!(as_admin(&["get", "key", "--print-value-only"]), "kept");
 }
 
+#[tag(gate, object_store, heavy)]
 #[test]
 fn a_failed_installation_is_not_in_the_way_of_the_next_one() {
     let release = Release::new("quorate-retry");

@@ -1,7 +1,10 @@
 //! A recovery or restore keeps the TLS mode and the authentication that the spec omits.
 
 use quorate_plan::transport::Listen;
-use quorate_test::kubernetes::{PVC, namespace::TestNamespace};
+use quorate_test::{
+    kubernetes::{PVC, namespace::TestNamespace},
+    tag,
+};
 
 use super::{run, wait_for_prompt};
 use crate::{
@@ -46,6 +49,7 @@ fn recover_at_the_second_attempt(namespace: &TestNamespace, expected: Listen) {
     assert_eq!(etcdctl(namespace, &["get", "key", "--print-value-only"]), "kept");
 }
 
+#[tag(gate, object_store)]
 #[test]
 fn a_recovery_keeps_tls_on() {
     let namespace = TestNamespace::new("quorate-stays-tls");
@@ -55,6 +59,7 @@ fn a_recovery_keeps_tls_on() {
     recover_at_the_second_attempt(&namespace, Listen::Tls);
 }
 
+#[tag(gate, object_store)]
 #[test]
 fn a_recovery_keeps_tls_off() {
     let namespace = TestNamespace::new("quorate-stays-plain");
@@ -68,6 +73,7 @@ fn a_recovery_keeps_tls_off() {
     recover_at_the_second_attempt(&namespace, Listen::Plain);
 }
 
+#[tag(gate, object_store)]
 #[test]
 fn a_backup_from_before_authentication_does_not_turn_it_off() {
     let namespace = TestNamespace::new("quorate-stays-auth");

@@ -26,6 +26,7 @@ use quorate_test::{
     },
     load::connect,
     sweep::{self, Cell, Fault, Member, Observation, Operation, Scope, Selection, State, Subject},
+    tag,
 };
 use rustix::process::Signal;
 
@@ -41,6 +42,7 @@ const TIMED_OUT: i32 = 5;
 /// The number of volumes that [`Volumes`] deletes.
 const MAX_VOLUMES: usize = 9;
 
+#[tag(gate, root)]
 #[test]
 fn a_sample_of_operations_under_lasting_faults() {
     sweep::run::<Cluster>(Selection::Covering);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_plan::status::ClusterStatus;
-use quorate_test::{etcd::EXTREME_OPTIONS, kubernetes::namespace::TestNamespace};
+use quorate_test::{etcd::EXTREME_OPTIONS, kubernetes::namespace::TestNamespace, tag};
 
 use crate::{
     invalid_specs::{LATE_CORRECTION, assert_reported_and_recovers},
@@ -13,18 +13,21 @@ use crate::{
 
 const EARLY_CORRECTION: Duration = Duration::from_secs(15);
 
+#[tag(gate)]
 #[test]
 fn a_version_that_has_no_image() {
     let (wrong, right) = ("size: 3\nversion: 3.6.99", "size: 3\nversion: 3.6.18");
     assert_reported_and_recovers("quorate-version", wrong, &["v3.6.99"], right, LATE_CORRECTION);
 }
 
+#[tag(gate)]
 #[test]
 fn a_storage_class_that_does_not_exist() {
     let [wrong, right] = ["no-such-class", "standard"].map(|class| storage::spec(class, "1Gi"));
     assert_reported_and_recovers("quorate-class", &wrong, &["unbound"], &right, EARLY_CORRECTION);
 }
 
+#[tag(gate)]
 #[test]
 fn a_pod_that_cannot_be_scheduled() {
     assert_reported_and_recovers(
@@ -36,6 +39,7 @@ fn a_pod_that_cannot_be_scheduled() {
     );
 }
 
+#[tag(gate)]
 #[test]
 fn a_pod_template_that_is_invalid() {
     assert_reported_and_recovers(
@@ -47,6 +51,7 @@ fn a_pod_template_that_is_invalid() {
     );
 }
 
+#[tag(gate)]
 #[test]
 fn a_pod_that_the_api_server_refuses() {
     assert_reported_and_recovers(
@@ -73,6 +78,7 @@ fn wait_stalled(namespace: &TestNamespace, cause: &str) {
     assert!(!namespace.status("demo").is("SpecApplied"));
 }
 
+#[tag(gate)]
 #[test]
 fn an_object_that_the_api_server_calls_invalid_stalls_the_cluster() {
     let namespace = TestNamespace::new("quorate-invalid");
@@ -88,6 +94,7 @@ fn an_object_that_the_api_server_calls_invalid_stalls_the_cluster() {
     assert!(namespace.status("demo").condition("Stalled").is_none());
 }
 
+#[tag(gate)]
 #[test]
 fn a_denied_object_stalls_the_cluster() {
     let namespace = TestNamespace::new("quorate-denied");
@@ -100,6 +107,7 @@ fn a_denied_object_stalls_the_cluster() {
     namespace.wait_applied();
 }
 
+#[tag(gate, alone)]
 #[test]
 fn extreme_options_can_be_reverted() {
     let namespace = TestNamespace::with_cluster("quorate-extreme", 3);
@@ -116,6 +124,7 @@ fn extreme_options_can_be_reverted() {
 /// One more than the number of clusters that the operator reconciles concurrently.
 const STUCK: usize = 17;
 
+#[tag(gate)]
 #[test]
 fn clusters_that_are_stuck_do_not_block_other_clusters() {
     let namespace = TestNamespace::with_cluster("quorate-stuck", 3);
@@ -143,6 +152,7 @@ fn clusters_that_are_stuck_do_not_block_other_clusters() {
     }
 }
 
+#[tag(gate)]
 #[test]
 fn etcd_variables_from_a_secret_are_reported_as_ignored() {
     let namespace = TestNamespace::new("quorate-env-from");

@@ -1,7 +1,7 @@
 //! Further cases of [`crate::rolling_change`].
 
 use quorate_api::EtcdCluster;
-use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::connect};
+use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::connect, tag};
 
 use crate::{endpoints::EndpointWatch, load_report::planned, rolling_change::ROLLOUT_TIMEOUT};
 
@@ -112,6 +112,7 @@ fn assert_version_kept_when_unset(namespace: &TestNamespace, flags: &str) {
     assert_eq!((namespace.pod_uids(), status.version), before);
 }
 
+#[tag(gate)]
 #[test]
 fn a_quota_below_the_size_of_the_database_reaches_no_member() {
     let namespace = TestNamespace::new("quorate-quota");
@@ -150,6 +151,7 @@ fn a_quota_below_the_size_of_the_database_reaches_no_member() {
     );
 }
 
+#[tag(gate)]
 #[test]
 fn removing_the_version_reverts_an_upgrade_that_has_not_reached_every_member() {
     let namespace = TestNamespace::new("quorate-unset");
@@ -175,6 +177,7 @@ fn removing_the_version_reverts_an_upgrade_that_has_not_reached_every_member() {
     assert_eq!(upgraded(), 0);
 }
 
+#[tag(gate)]
 #[test]
 fn flags_and_versions_roll_under_load() {
     let namespace = TestNamespace::new("quorate-roll");

@@ -1,9 +1,10 @@
 //! Further cases of [`crate::update_in_place`].
 
-use quorate_test::kubernetes::namespace::TestNamespace;
+use quorate_test::{kubernetes::namespace::TestNamespace, tag};
 
 use crate::update_in_place::{memory, pods};
 
+#[tag(gate)]
 #[test]
 fn a_limit_removed_from_the_spec_is_removed_from_every_pod() {
     let namespace = TestNamespace::new("quorate-limit");
@@ -26,6 +27,7 @@ fn a_limit_removed_from_the_spec_is_removed_from_every_pod() {
     });
 }
 
+#[tag(gate)]
 #[test]
 fn a_new_checksum_or_restart_time_restarts_every_member_and_an_unchanged_one_none() {
     let namespace = TestNamespace::new("quorate-checksum");

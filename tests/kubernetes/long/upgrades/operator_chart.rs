@@ -5,6 +5,7 @@ use std::time::Instant;
 use quorate_test::{
     keys,
     kubectl::{Namespace, TIMEOUT_FLAG},
+    tag,
 };
 
 use crate::operator_chart::{
@@ -21,6 +22,7 @@ fn is_outdated(namespace: &Namespace) -> bool {
     namespace.must(&path, "").contains("outdated")
 }
 
+#[tag(soak, last_release, uninstalls)]
 #[test]
 fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     let helm = release::helm();

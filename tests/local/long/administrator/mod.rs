@@ -56,6 +56,8 @@ use std::{
 use serde_json::json;
 
 use self::actions::{Action, Edit, Tls};
+use quorate_test::tag;
+
 use crate::shrink;
 
 /// Returns the value of `QUORATE_ADMIN_{name}`, which is in JSON.
@@ -93,6 +95,7 @@ fn seed_passes(seed: u64) -> bool {
 }
 
 /// Plays what the environment selects, or else a new seed.
+#[tag(gate, root)]
 #[test]
 fn selected_seeds() {
     if let Some(actions) = setting::<Vec<Action>>("ACTIONS") {
@@ -106,16 +109,19 @@ fn selected_seeds() {
     assert!(failed.is_empty(), "these seeds failed: {failed:?}");
 }
 
+#[tag(soak, root)]
 #[test]
 fn seed_2() {
     assert!(seed_passes(2));
 }
 
+#[tag(soak, root)]
 #[test]
 fn seed_9() {
     assert!(seed_passes(9));
 }
 
+#[tag(soak, root)]
 #[test]
 fn seed_11() {
     assert!(seed_passes(11));
@@ -129,22 +135,26 @@ fn play_after_backup(edits: &[Edit], actions: &[Action]) {
     assert!(passes("the sequence", &all));
 }
 
+#[tag(soak, root)]
 #[test]
 fn a_staging_cluster_of_the_same_name() {
     play_after_backup(&[], &[Action::RefreshStaging]);
 }
 
+#[tag(soak, root)]
 #[test]
 fn a_store_whose_requests_fail() {
     play_after_backup(&[], &[Action::BootstrapFromFailingStore]);
 }
 
+#[tag(soak, root)]
 #[test]
 fn a_corrupt_member() {
     // After an upgrade, a new member gets a snapshot instead of the raft log.
     play_after_backup(&[Edit::ChangeLog(true), Edit::Upgrade], &[Action::Corrupt]);
 }
 
+#[tag(soak, root)]
 #[test]
 fn changes_of_users_and_cas() {
     let edits = [Edit::ChangeLog(true), Edit::Auth(true), Edit::Tls(Tls::Mutual), Edit::Encryption(Some(0))];

@@ -8,12 +8,14 @@ use quorate_test::{
     etcd::{binary, cached_programs},
     guide::Guide,
     ports::free_port,
+    tag,
     up::Up,
 };
 
 use crate::clients::poll;
 
 /// The single restart shows that the API server loads a reissued certificate on its own.
+#[tag(soak, clients)]
 #[test]
 fn kube_apiserver_needs_one_restart_for_a_ca_rotation() {
     let guide = Guide::read("kube-apiserver");

@@ -8,6 +8,7 @@ use quorate_test::{
     etcd::binary,
     guide::Guide,
     pages::Page,
+    tag,
     up::Up,
 };
 use quorate_util::yaml;
@@ -15,6 +16,7 @@ use serde_json::Value;
 
 use crate::clients::apisix::{full_config, use_and_restart, user};
 
+#[tag(soak, clients)]
 #[test]
 fn signed_tokens_survive_a_restart_with_server_only_tls() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

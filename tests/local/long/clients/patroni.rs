@@ -20,7 +20,7 @@ use quorate_test::{
     etcd::binary,
     guide::Guide,
     ports::free_port,
-    tree,
+    tag, tree,
     up::Up,
 };
 use quorate_util::yaml;
@@ -291,11 +291,13 @@ fn keeps_its_primary(fields: &str) {
     publisher.stop();
 }
 
+#[tag(soak, clients)]
 #[test]
 fn patroni_keeps_its_primary_with_a_certificate_and_a_password() {
     keeps_its_primary(AUTHENTICATION);
 }
 
+#[tag(soak, clients)]
 #[test]
 fn patroni_keeps_its_primary_with_server_only_tls() {
     keeps_its_primary(SERVER_ONLY);

@@ -6,9 +6,11 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,
     load::{Load, RATE},
+    tag,
     up::Up,
 };
 
+#[tag(gate)]
 #[test]
 fn kill_9_at_any_moment_of_a_change_is_recovered_by_the_next_up() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);

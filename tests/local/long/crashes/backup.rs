@@ -8,7 +8,7 @@ use std::{fs, os::unix::process::ExitStatusExt, path::Path, process::Command};
 
 use quorate_backup::format::layout::BackupLocation;
 use quorate_plan::version::Minor;
-use quorate_test::{SECONDS, contents, etcd::binary, up::Up};
+use quorate_test::{SECONDS, contents, etcd::binary, tag, up::Up};
 use quorate_util::files;
 
 use crate::backup::{fill, manifests, put, retention::backdated_copy, with_client};
@@ -44,6 +44,7 @@ fn kill_at(up: &Up, arguments: &[&str], call: &str, path: Option<&str>) {
     assert_eq!(output.status.signal(), Some(9), "{call} {path:?}: {output:?}");
 }
 
+#[tag(gate)]
 #[test]
 fn a_partial_backup_is_ignored_and_deleted_after_a_day() {
     let store = tempfile::tempdir().unwrap();
@@ -71,6 +72,7 @@ fn a_partial_backup_is_ignored_and_deleted_after_a_day() {
     assert!(dirs().iter().all(|name| !name.starts_with("2020")));
 }
 
+#[tag(gate)]
 #[test]
 fn a_killed_restore_leaves_the_old_data_or_the_new() {
     let store = tempfile::tempdir().unwrap();

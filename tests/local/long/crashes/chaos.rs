@@ -9,7 +9,7 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,
     load::{Load, RATE},
-    number,
+    number, tag,
     up::Up,
 };
 use rustix::process::Signal;
@@ -21,6 +21,7 @@ fn signal(up: &Up, name: &str, signal: Signal) {
     }
 }
 
+#[tag(gate)]
 #[test]
 fn random_faults_lose_no_acknowledged_write() {
     let seed = number("QUORATE_CHAOS_SEED")

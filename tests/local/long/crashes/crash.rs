@@ -16,6 +16,7 @@ use quorate_test::{
     etcd::{Binary, binary},
     in_process::{AfterStep, drive, fast_policy, member_dirs, runtime, settled},
     load::connect,
+    tag,
     up::Up,
 };
 
@@ -251,6 +252,7 @@ fn switch_tls(binary: &Binary, scenario: &mut Scenario) -> FinalState<TlsSwitche
     })
 }
 
+#[tag(gate, heavy)]
 #[test]
 fn tls_changes_survive_a_crash_after_every_step() {
     let binary = binary(Minor::V3_6);
@@ -258,6 +260,7 @@ fn tls_changes_survive_a_crash_after_every_step() {
     crash_after_every_step(expected, |scenario| switch_tls(&binary, scenario));
 }
 
+#[tag(gate, heavy)]
 #[test]
 fn version_changes_survive_a_crash_after_every_step() {
     let binaries = Minor::ALL.map(binary);
@@ -265,6 +268,7 @@ fn version_changes_survive_a_crash_after_every_step() {
     crash_after_every_step(expected, |scenario| roll(&binaries, scenario));
 }
 
+#[tag(gate, heavy)]
 #[test]
 fn membership_changes_survive_a_crash_after_every_step() {
     let binary = binary(Minor::V3_6);

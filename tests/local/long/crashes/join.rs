@@ -9,6 +9,7 @@ use quorate_test::{
     in_process::{AfterStep, drive, fast_policy, runtime},
     load::Load,
     old::at,
+    tag,
     up::Up,
 };
 use rustix::process::Signal;
@@ -86,16 +87,19 @@ fn with_kills(of_old: bool, abandoned: bool) {
     assert!(outcome.lost == 0 && outcome.acknowledged() > if abandoned { 10 } else { 100 }, "{outcome}");
 }
 
+#[tag(gate)]
 #[test]
 fn the_operator_and_a_source_member_are_killed_at_each_step() {
     with_kills(true, false);
 }
 
+#[tag(gate)]
 #[test]
 fn the_operator_and_a_new_member_are_killed_at_each_step() {
     with_kills(false, false);
 }
 
+#[tag(gate)]
 #[test]
 fn the_operator_and_a_source_member_are_killed_at_each_step_of_abandoning() {
     with_kills(true, true);

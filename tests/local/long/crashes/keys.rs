@@ -9,6 +9,7 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::wait_until,
     output::{assert_contains_all, assert_exit_code, undo},
+    tag,
     up::Up,
 };
 use rustix::process::Signal;
@@ -18,6 +19,7 @@ use crate::keys::{compact, delete, put, restore, start, state};
 /// The capacity of a pipe on Linux with pages of 4 KiB.
 const PIPE_BYTES: usize = 64 << 10;
 
+#[tag(gate)]
 #[test]
 fn a_restore_survives_writers_compactions_and_kills() {
     // Small transactions make the restores last long enough to be interrupted.

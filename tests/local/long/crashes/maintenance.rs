@@ -8,12 +8,14 @@ use quorate_test::{
     in_process::{AfterStep, drive, fast_policy, runtime, settled},
     load::endpoints,
     old::{Etcdctl, Watcher},
+    tag,
 };
 
 use crate::maintenance::{LIMIT, SMALL, fill, start, wait_for_writes};
 
 /// The operator crashes after every step. The leader must never be defragmented, because that would expire
 /// the watcher's lease.
+#[tag(gate)]
 #[test]
 fn space_is_reclaimed_by_an_operator_that_crashes_after_each_step() {
     let retention = "autoCompactionMode: revision, autoCompactionRetention: '10'";

@@ -6,12 +6,14 @@ use quorate_plan::{Decision, Policy, version::Minor};
 use quorate_test::{
     etcd::binary,
     in_process::{fast_policy, reconciler, runtime},
+    tag,
     up::Up,
     users::user,
 };
 
 use crate::users::ACCESS;
 
+#[tag(gate)]
 #[test]
 fn an_operator_that_crashes_after_each_step_converges_and_then_writes_nothing() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

@@ -10,6 +10,7 @@ use quorate_test::{
     guard::cluster,
     in_process::runtime,
     load::{Load, connect},
+    tag,
     up::Up,
 };
 use rustix::process::Signal;
@@ -17,6 +18,7 @@ use rustix::process::Signal;
 use crate::divergence::{start, tamper, write_value};
 
 /// Since etcd 3.6, a member refuses to start if its data differs from that of its peers.
+#[tag(gate)]
 #[test]
 fn a_member_that_fails_its_corruption_check_is_replaced_only_if_the_spec_allows_it() {
     [Minor::V3_6, Minor::V3_7].into_iter().for_each(fails_its_corruption_check);
@@ -42,6 +44,7 @@ fn fails_its_corruption_check(minor: Minor) {
     assert!(names.iter().all(|name| up.names().contains(name) == (*name != victim)));
 }
 
+#[tag(gate)]
 #[test]
 fn a_guard_starts_a_member_that_only_one_peer_contradicts() {
     LOG_LEVELS.into_iter().for_each(starts_despite_one_peer);
@@ -70,6 +73,7 @@ fn starts_despite_one_peer(log_level: &str) {
 }
 
 /// Under load, the new member receives a snapshot and is restarted once.
+#[tag(gate)]
 #[test]
 fn a_member_is_replaced_while_another_one_has_different_data() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

@@ -1,11 +1,12 @@
 //! `quorate explain` while the reconciler waits for a reason that no observation shows.
 
 use quorate_plan::version::Minor;
-use quorate_test::{etcd::binary, up::Up};
+use quorate_test::{etcd::binary, tag, up::Up};
 use serde_json::Value;
 
 use crate::rolling::CHANGE_TIMEOUT;
 
+#[tag(gate)]
 #[test]
 fn a_failed_trial_is_explained() {
     let up = Up::start(&binary(Minor::V3_6), 3);

@@ -9,6 +9,7 @@ use quorate_test::{
     etcd::{binary, wait_until},
     in_process::{AfterStep, drive, fast_policy, member_dirs, reconciler, runtime, settled},
     load::endpoints,
+    tag,
     up::Up,
 };
 use rustix::process::Signal;
@@ -32,6 +33,7 @@ fn client(member: &Member) -> MemberClient {
     MemberClient::new(endpoint, Http::new(), None)
 }
 
+#[tag(gate)]
 #[test]
 fn an_add_with_a_lost_response_is_not_repeated() {
     for minor in [Minor::V3_5, Minor::V3_6, Minor::V3_7] {
@@ -62,6 +64,7 @@ fn an_add_with_a_lost_response_is_not_repeated() {
     }
 }
 
+#[tag(gate)]
 #[test]
 fn adding_the_same_learner_twice_is_idempotent() {
     let up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -95,6 +98,7 @@ fn adding_the_same_learner_twice_is_idempotent() {
     });
 }
 
+#[tag(gate)]
 #[test]
 fn the_cluster_recovers_from_a_removal_that_may_commit_late() {
     let up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -132,6 +136,7 @@ fn the_cluster_recovers_from_a_removal_that_may_commit_late() {
     });
 }
 
+#[tag(gate)]
 #[test]
 fn a_learner_that_never_catches_up_is_replaced() {
     let up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -160,6 +165,7 @@ fn a_learner_that_never_catches_up_is_replaced() {
     });
 }
 
+#[tag(gate)]
 #[test]
 fn a_learner_whose_directory_is_deleted_before_it_starts_is_replaced() {
     let up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -188,6 +194,7 @@ fn a_learner_whose_directory_is_deleted_before_it_starts_is_replaced() {
     });
 }
 
+#[tag(gate)]
 #[test]
 fn a_cluster_that_never_forms_is_bootstrapped_again_with_new_names() {
     let up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -254,6 +261,7 @@ fn lacks_role(status: &ClusterStatus) -> bool {
         .is_some_and(|condition| condition.reason == "RoleMissing")
 }
 
+#[tag(gate)]
 #[test]
 fn manually_enabled_authentication_keeps_all_members_in_service() {
     let up = Up::start(&binary(Minor::V3_6), 3);
@@ -279,6 +287,7 @@ fn manually_enabled_authentication_keeps_all_members_in_service() {
     up.wait_ready(5);
 }
 
+#[tag(gate)]
 #[test]
 fn under_tls_the_operator_is_a_user_that_needs_a_role() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

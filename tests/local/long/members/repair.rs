@@ -3,26 +3,30 @@
 use std::time::Duration;
 
 use quorate_plan::version::Minor;
-use quorate_test::{etcd::binary, up::Up};
+use quorate_test::{etcd::binary, tag, up::Up};
 use rustix::process::Signal;
 
 use crate::repair::{Fault, lose_data, majority_lost};
 
+#[tag(gate)]
 #[test]
 fn a_running_follower_is_replaced_when_its_directory_is_deleted() {
     lose_data(Minor::V3_6, Fault::FollowerRunning);
 }
 
+#[tag(gate)]
 #[test]
 fn a_stopped_follower_is_replaced_when_its_directory_is_deleted() {
     lose_data(Minor::V3_6, Fault::FollowerDown);
 }
 
+#[tag(gate)]
 #[test]
 fn two_of_three_running_members_lose_their_directories() {
     majority_lost(false);
 }
 
+#[tag(gate)]
 #[test]
 fn a_crash_looping_member_is_reported_and_not_replaced() {
     let up = Up::start(&binary(Minor::V3_6), 3);

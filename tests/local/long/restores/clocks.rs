@@ -10,6 +10,7 @@ use quorate_test::{
     contents,
     etcd::{binary, wait_until},
     output::{assert_contains_all, assert_exit_code},
+    tag,
     up::Up,
 };
 
@@ -44,6 +45,7 @@ fn settled_time(store: &Path, revision: i64) -> String {
     time.to_string()
 }
 
+#[tag(gate)]
 #[test]
 fn a_clock_that_was_a_day_ahead_changes_neither_a_restore_nor_the_schedule() {
     let store = tempfile::tempdir().unwrap();
@@ -82,6 +84,7 @@ fn a_clock_that_was_a_day_ahead_changes_neither_a_restore_nor_the_schedule() {
     assert!(fs::exists(first.manifest()).unwrap(), "the first backup is not an hour old");
 }
 
+#[tag(gate)]
 #[test]
 fn a_clock_that_was_a_day_behind_returns_no_later_data_and_expires_nothing() {
     let store = tempfile::tempdir().unwrap();

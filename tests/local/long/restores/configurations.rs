@@ -8,6 +8,7 @@ use quorate_test::{
     etcd::binary,
     hosts::assert_refused,
     output::{assert_contains_all, succeeds},
+    tag,
     up::Up,
 };
 
@@ -17,6 +18,7 @@ use crate::{
     rolling::fake_etcd,
 };
 
+#[tag(gate)]
 #[test]
 fn an_untried_edit_that_fails_gives_way_to_the_known_good_configuration() {
     let dir = tempfile::tempdir().unwrap();
@@ -56,6 +58,7 @@ fn an_untried_edit_that_fails_gives_way_to_the_known_good_configuration() {
     assert_eq!(member_processes(&up), processes);
 }
 
+#[tag(gate)]
 #[test]
 fn a_restore_changes_nothing_if_no_configuration_passes() {
     let dir = tempfile::tempdir().unwrap();

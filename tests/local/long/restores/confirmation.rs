@@ -6,7 +6,7 @@ use quorate_backup::{
 use quorate_etcd::{MemberClient, http::Http};
 use quorate_plan::version::Minor;
 use quorate_standalone::{access::ClusterAccess, supervisor::cluster_dir::ClusterDir};
-use quorate_test::{HANG_TIMEOUT, contents, in_process::runtime, output::assert_contains_all};
+use quorate_test::{HANG_TIMEOUT, contents, in_process::runtime, output::assert_contains_all, tag};
 
 use crate::{
     backup::{listed, restored, with_client},
@@ -14,6 +14,7 @@ use crate::{
 };
 
 /// Only etcd 3.5 starts with such damage.
+#[tag(gate)]
 #[test]
 fn a_corrupt_member_is_passed_over() {
     let mut up = start(Minor::V3_5);

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use quorate_plan::version::Minor;
 use quorate_test::{
     output::{assert_contains_all, assert_exit_code, succeeds},
+    tag,
     up::Up,
 };
 
@@ -15,6 +16,7 @@ use crate::backup::{
     manifests, put, restore, restored, with_client,
 };
 
+#[tag(gate)]
 #[test]
 fn gaps_in_the_change_log_are_reported() {
     let dir = tempfile::tempdir().unwrap();

@@ -14,7 +14,7 @@ use quorate_test::{
     contents,
     etcd::{binary, wait_until},
     output::{assert_contains_all, assert_exit_code, succeeds},
-    tree,
+    tag, tree,
     up::Up,
 };
 
@@ -49,6 +49,7 @@ fn restored(up: &Up, from: &str, flags: &[&str]) -> Vec<contents::Key> {
     with_client(&new, contents::all)
 }
 
+#[tag(gate)]
 #[test]
 fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     let dir = tempfile::tempdir().unwrap();

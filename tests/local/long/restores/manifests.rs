@@ -6,11 +6,13 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     history::{History, put},
     output::{assert_contains_all, assert_exit_code, succeeds},
+    tag,
     up::Up,
 };
 
 use crate::backup::continuous::policy;
 
+#[tag(gate)]
 #[test]
 fn each_field_of_the_source_applies_unless_a_flag_overrides_it() {
     let mut history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);

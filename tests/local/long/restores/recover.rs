@@ -8,12 +8,14 @@ use quorate_test::{
     corruption::corrupt_log,
     etcd::binary,
     output::{assert_contains_all, assert_exit_code, succeeds},
+    tag,
     up::Up,
 };
 use rustix::process::Signal;
 
 use crate::backup::{put, recover::recover, restore, serve, with, with_client};
 
+#[tag(gate)]
 #[test]
 fn the_newest_database_is_recovered_if_no_wal_is_usable() {
     for minor in Minor::ALL {
@@ -47,6 +49,7 @@ fn the_newest_database_is_recovered_if_no_wal_is_usable() {
     }
 }
 
+#[tag(gate)]
 #[test]
 fn writes_that_are_only_in_the_survivors_wal_are_recovered() {
     for minor in [Minor::V3_5, Minor::V3_6, Minor::V3_7] {
@@ -69,6 +72,7 @@ fn writes_that_are_only_in_the_survivors_wal_are_recovered() {
     }
 }
 
+#[tag(gate)]
 #[test]
 fn a_pending_scale_out_does_not_make_a_quorum_look_lost() {
     let mut up = Up::start(&binary(Minor::V3_6), 5);
@@ -87,6 +91,7 @@ fn a_pending_scale_out_does_not_make_a_quorum_look_lost() {
     assert_contains_all(&refusal, &["2 of 3 members still have their data"]);
 }
 
+#[tag(gate)]
 #[test]
 fn of_two_survivors_with_the_same_revision_the_one_with_a_later_user_is_chosen() {
     let mut up = Up::start(&binary(Minor::V3_6), 5);

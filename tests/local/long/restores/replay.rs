@@ -2,4 +2,4 @@
 
 use crate::backup::replay::no_lease_expires_in_a_suspended_replay;
 
-quorate_test::test_each_version!(no_lease_expires_in_a_suspended_replay: v3_6 V3_6);
+quorate_test::test_versions!(no_lease_expires_in_a_suspended_replay: #[tag(gate)] V3_6);

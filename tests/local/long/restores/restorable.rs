@@ -5,7 +5,7 @@
 use std::fs;
 
 use quorate_plan::version::Minor;
-use quorate_test::{HANG_TIMEOUT, etcd::binary, output::assert_exit_code, up::Up};
+use quorate_test::{HANG_TIMEOUT, etcd::binary, output::assert_exit_code, tag, up::Up};
 
 use crate::{
     backup::{
@@ -17,6 +17,7 @@ use crate::{
     bad_input::wait_for,
 };
 
+#[tag(gate)]
 #[test]
 fn a_damaged_segment_shows_in_the_status() {
     let store = tempfile::tempdir().unwrap();
@@ -43,6 +44,7 @@ fn a_damaged_segment_shows_in_the_status() {
     repair();
 }
 
+#[tag(gate)]
 #[test]
 fn a_backup_in_another_store_does_not_count() {
     let dir = tempfile::tempdir().unwrap();

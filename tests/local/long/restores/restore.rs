@@ -5,11 +5,13 @@ use quorate_test::{
     contents,
     etcd::{binary, wait_until},
     output::{assert_contains_all, assert_exit_code, succeeds},
+    tag,
     up::Up,
 };
 
 use crate::backup::{put, restore, with, with_client};
 
+#[tag(gate)]
 #[test]
 fn the_change_log_continues_after_a_restore_of_a_running_cluster() {
     let store = tempfile::tempdir().unwrap();

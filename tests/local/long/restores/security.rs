@@ -8,6 +8,7 @@ use quorate_test::{
     age::Key,
     etcd::binary,
     output::{assert_contains_all, succeeds},
+    tag,
     up::Up,
 };
 
@@ -36,6 +37,7 @@ fn start(tls: &str) -> (Up, String) {
     (up, store)
 }
 
+#[tag(gate)]
 #[test]
 fn an_unset_tls_mode_is_kept_when_all_members_are_lost() {
     for (tls, scheme) in [(PLAINTEXT, "http://"), (", tls: {peer: {mode: Managed}}", "https://")] {
@@ -59,6 +61,7 @@ fn an_unset_tls_mode_is_kept_when_all_members_are_lost() {
     }
 }
 
+#[tag(gate)]
 #[test]
 fn a_restore_in_place_takes_lost_cas_from_the_backup() {
     let dir = tempfile::tempdir().unwrap();
@@ -85,6 +88,7 @@ fn a_restore_in_place_takes_lost_cas_from_the_backup() {
     assert_eq!(fs::read_to_string(&bundle).unwrap(), trusted);
 }
 
+#[tag(gate)]
 #[test]
 fn a_backup_from_before_authentication_does_not_turn_it_off() {
     for tls in ["", PLAINTEXT] {

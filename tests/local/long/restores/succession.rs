@@ -9,6 +9,7 @@ use quorate_test::{
     contents,
     etcd::binary,
     output::{assert_contains_all, assert_exit_code, succeeds},
+    tag,
     up::Up,
 };
 
@@ -32,6 +33,7 @@ fn copy(store: &Path, flags: &[&str]) -> Up {
     copy
 }
 
+#[tag(gate)]
 #[test]
 fn a_trial_after_a_total_loss_never_becomes_the_successor() {
     let store = tempfile::tempdir().unwrap();
@@ -77,6 +79,7 @@ fn a_trial_after_a_total_loss_never_becomes_the_successor() {
     assert_eq!(restored(&production, url, "latest").0, orders);
 }
 
+#[tag(gate)]
 #[test]
 fn a_copy_that_backs_up_elsewhere_supersedes_nothing_in_its_source() {
     let [store, elsewhere] = [(); 2].map(|()| tempfile::tempdir().unwrap());
@@ -96,6 +99,7 @@ fn a_copy_that_backs_up_elsewhere_supersedes_nothing_in_its_source() {
     assert_eq!(restored(&production, url, "latest").0, orders);
 }
 
+#[tag(gate)]
 #[test]
 fn a_revision_is_ambiguous_before_the_first_backup_of_a_recreated_cluster() {
     let store = tempfile::tempdir().unwrap();
@@ -112,6 +116,7 @@ fn a_revision_is_ambiguous_before_the_first_backup_of_a_recreated_cluster() {
     new.succeed(&["diff", "--from", &revision, "--cluster-id", &id(&new)]);
 }
 
+#[tag(gate)]
 #[test]
 fn a_cluster_that_still_writes_is_not_superseded() {
     let store = tempfile::tempdir().unwrap();
@@ -134,6 +139,7 @@ fn a_cluster_that_still_writes_is_not_superseded() {
     assert_contains_all(&assert_exit_code(&restore(&production, url, &[]), 3), &["will be REPLACED"]);
 }
 
+#[tag(gate)]
 #[test]
 fn an_undone_mistake_does_not_return_before_the_next_backup() {
     let store = tempfile::tempdir().unwrap();
@@ -161,6 +167,7 @@ fn an_undone_mistake_does_not_return_before_the_next_backup() {
     quorate_test::etcd::wait_until("the restore is announced", || directory.join("timeline.json").exists());
 }
 
+#[tag(gate)]
 #[test]
 fn an_undone_restore_is_not_taken_for_the_successor() {
     let store = tempfile::tempdir().unwrap();
@@ -185,6 +192,7 @@ fn an_undone_restore_is_not_taken_for_the_successor() {
     wait_for(&up, "BackedUp", "True", &[&revived]);
 }
 
+#[tag(gate)]
 #[test]
 fn the_change_log_outweighs_the_slow_clock_of_a_backup() {
     let store = tempfile::tempdir().unwrap();

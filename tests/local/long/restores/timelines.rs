@@ -15,6 +15,7 @@ use quorate_test::{
     etcd::wait_until,
     guard::{Guard, admission},
     output::{assert_contains_all, assert_exit_code, succeeds},
+    tag,
     up::Up,
 };
 use quorate_util::{files, yaml};
@@ -30,6 +31,7 @@ use crate::{
     bad_input::wait_for,
 };
 
+#[tag(gate)]
 #[test]
 fn a_restore_drill_does_not_supersede_the_production_timeline() {
     let store = tempfile::tempdir().unwrap();
@@ -125,6 +127,7 @@ fn a_restore_drill_does_not_supersede_the_production_timeline() {
     assert_eq!(with_client(&production, contents::all), orders, "{output}");
 }
 
+#[tag(gate)]
 #[test]
 fn a_recreated_empty_cluster_does_not_hide_the_backups_of_the_lost_one() {
     let store = tempfile::tempdir().unwrap();
@@ -179,6 +182,7 @@ fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
 }
 
+#[tag(gate)]
 #[test]
 fn a_cluster_that_is_rolled_back_starts_a_new_timeline() {
     let dir = tempfile::tempdir().unwrap();

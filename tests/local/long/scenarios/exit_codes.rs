@@ -4,9 +4,11 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,
     scenario::{Platform, exit_codes},
+    tag,
     up::Up,
 };
 
+#[tag(gate)]
 #[test]
 fn an_exit_code_tells_whether_the_change_is_in_effect() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

@@ -7,11 +7,13 @@ use quorate_test::{
     HANG_TIMEOUT,
     etcd::{binary, wait_until},
     scenario::{Platform, client::Login, observer::Observer},
+    tag,
     up::Up,
 };
 use quorate_util::files;
 use rustix::process::Signal;
 
+#[tag(gate)]
 #[test]
 fn plain_text_and_an_unreported_outage_are_found() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);

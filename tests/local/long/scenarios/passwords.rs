@@ -5,12 +5,14 @@ use quorate_test::{
     clients::SERVER_ONLY,
     etcd::{binary, wait_until},
     gateway::{Gateway, user_files},
+    tag,
     up::Up,
     users::app,
 };
 
 use crate::passwords::{LIMIT, addresses, wait};
 
+#[tag(gate)]
 #[test]
 fn a_cluster_with_server_side_tls_is_never_open() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

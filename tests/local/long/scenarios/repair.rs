@@ -4,10 +4,12 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,
     load::{Load, RATE},
+    tag,
     up::Up,
     voters::VoterWatch,
 };
 
+#[tag(gate)]
 #[test]
 fn a_request_replaces_or_restarts_a_member() {
     let up = Up::start(&binary(Minor::V3_6), 3);

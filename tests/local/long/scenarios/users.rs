@@ -2,4 +2,7 @@
 
 use crate::users::without_tls_users_have_passwords_and_the_cluster_is_still_managed;
 
-quorate_test::test_each_version!(without_tls_users_have_passwords_and_the_cluster_is_still_managed: v3_6 V3_6);
+quorate_test::test_versions!(
+    without_tls_users_have_passwords_and_the_cluster_is_still_managed:
+    #[tag(gate)] V3_6
+);

@@ -7,11 +7,13 @@ use quorate_test::{
     etcd::binary,
     history::{History, put},
     output::{assert_contains_all, assert_exit_code, succeeds},
+    tag,
     up::Up,
 };
 
 use crate::backup::{manifests, restore, with};
 
+#[tag(gate, object_store)]
 #[test]
 fn a_timeline_that_is_stored_twice_is_refused_until_one_copy_is_named() {
     let mut history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);

@@ -16,6 +16,7 @@ use quorate_test::{
     etcd::binary,
     history::{self, History, files_below},
     output::{assert_contains_all, assert_exit_code, succeeds},
+    tag,
     up::Up,
 };
 use serde_json::Value;
@@ -37,6 +38,7 @@ fn history() -> History {
     history
 }
 
+#[tag(gate, object_store)]
 #[test]
 fn a_damaged_segment_costs_only_the_later_revisions() {
     let (history, new) = (history(), Up::prepare(&binary(Minor::V3_6), 3));
@@ -83,6 +85,7 @@ fn a_damaged_segment_costs_only_the_later_revisions() {
     }
 }
 
+#[tag(gate, object_store)]
 #[test]
 fn a_backup_that_expires_during_its_check_is_no_failure() {
     let (history, mut new) = (history(), Up::prepare(&binary(Minor::V3_6), 3));
@@ -106,6 +109,7 @@ fn a_backup_that_expires_during_its_check_is_no_failure() {
 }
 
 /// A restart of the recorder during the verification leaves such a backup too.
+#[tag(gate, object_store)]
 #[test]
 fn an_unverified_base_backup_is_followed_by_a_verified_one() {
     let (store, up) = (tempfile::tempdir().unwrap(), Up::start(&binary(Minor::V3_6), 3));
@@ -117,6 +121,7 @@ fn an_unverified_base_backup_is_followed_by_a_verified_one() {
     up.wait("a verified backup", Duration::from_secs(180), |status| status.is("BackedUp"));
 }
 
+#[tag(gate, root, object_store)]
 #[test]
 fn a_full_store_frees_what_has_expired() {
     let store = tempfile::tempdir().unwrap();
@@ -155,6 +160,7 @@ fn a_full_store_frees_what_has_expired() {
     assert!(!fs::exists(&expired[0]).unwrap());
 }
 
+#[tag(gate, root, object_store)]
 #[test]
 fn a_small_scratch_directory_is_not_blamed_on_the_store() {
     let (history, mut new) = (history(), Up::prepare(&binary(Minor::V3_6), 3));
@@ -172,6 +178,7 @@ fn a_small_scratch_directory_is_not_blamed_on_the_store() {
     }
 }
 
+#[tag(gate, object_store)]
 #[test]
 fn a_packed_snapshot_is_named_and_a_member_directory_works() {
     let (history, new) = (history(), Up::prepare(&binary(Minor::V3_6), 3));

@@ -2,7 +2,7 @@
 
 use etcd_client::{DeleteOptions, Txn, TxnOp};
 use quorate_plan::version::Minor;
-use quorate_test::{contents, etcd::binary, output::assert_contains_all, up::Up};
+use quorate_test::{contents, etcd::binary, output::assert_contains_all, tag, up::Up};
 
 use crate::{
     backup::{
@@ -12,6 +12,7 @@ use crate::{
     bad_input::wait_for,
 };
 
+#[tag(soak, object_store, alone)]
 #[test]
 fn backups_continue_after_deleting_a_million_keys() {
     let store = tempfile::tempdir().unwrap();

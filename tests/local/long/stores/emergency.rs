@@ -6,11 +6,13 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::{binary, wait_until},
     output::assert_contains_all,
+    tag,
     up::Up,
 };
 
 use crate::backup::{put, with};
 
+#[tag(gate, object_store)]
 #[test]
 fn a_scheduled_backup_that_hangs_blocks_no_other_store() {
     // This store accepts connections and never responds.

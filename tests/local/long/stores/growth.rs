@@ -20,6 +20,7 @@ use quorate_test::{
     history::{self, History},
     in_process::runtime,
     output::succeeds,
+    tag,
     up::Up,
 };
 use serde_json::Value;
@@ -55,6 +56,7 @@ fn add_history(bucket: &Bucket, base: &BackupLocation, segments: i64) -> i64 {
     end - segments
 }
 
+#[tag(soak, object_store)]
 #[test]
 fn a_month_of_history_costs_at_most_twice_as_much_as_a_day() {
     let requests = Arc::new(AtomicUsize::new(0));

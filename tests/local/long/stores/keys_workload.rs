@@ -5,6 +5,7 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::wait_until,
     output::{assert_contains_all, assert_exit_code, undo},
+    tag,
 };
 
 use crate::keys::{
@@ -12,6 +13,7 @@ use crate::keys::{
     workload::{Random, check, check_diff, check_restore, run},
 };
 
+#[tag(gate, object_store)]
 #[test]
 fn backups_match_the_recorded_states_also_after_a_full_restore() {
     let (store, mut random) = (tempfile::tempdir().unwrap(), Random(fastrand::Rng::with_seed(38)));

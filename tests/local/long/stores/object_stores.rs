@@ -20,6 +20,7 @@ use quorate_test::{
     load::{Load, RATE},
     old::certificates,
     output::{assert_contains_all, assert_exit_code},
+    tag,
     up::{Up, quorate_path},
 };
 
@@ -32,6 +33,7 @@ use crate::{
     bad_input::{member_processes, wait_for},
 };
 
+#[tag(soak, object_store)]
 #[test]
 fn a_trial_needs_the_bucket_and_leaves_no_object() {
     let buckets = tempfile::tempdir().unwrap();
@@ -52,6 +54,7 @@ fn a_trial_needs_the_bucket_and_leaves_no_object() {
     assert_contains_all(&try_store("s3://nowhere/etcd").unwrap_err().to_string(), &["does not exist"]);
 }
 
+#[tag(soak, object_store)]
 #[test]
 fn object_stores_keep_backups() {
     let cloud = Cloud::moto(&[]);
@@ -110,6 +113,7 @@ fn trickle(mut from: &TcpStream, mut to: &TcpStream) {
     let _ = to.shutdown(Shutdown::Write);
 }
 
+#[tag(soak, object_store)]
 #[test]
 fn a_slow_store_and_an_expired_token_do_not_affect_the_cluster() {
     let buckets = tempfile::tempdir().unwrap();
@@ -152,6 +156,7 @@ fn a_slow_store_and_an_expired_token_do_not_affect_the_cluster() {
 }
 
 /// Mimics EKS: the credentials come from an agent on the node, and the store uses TLS.
+#[tag(soak, object_store)]
 #[test]
 fn a_store_under_tls_is_used_with_the_identity_of_the_platform() {
     let (buckets, keys) = (tempfile::tempdir().unwrap(), certificates("IP:127.0.0.1"));
@@ -191,6 +196,7 @@ fn a_store_under_tls_is_used_with_the_identity_of_the_platform() {
     assert_contains_all(&assert_exit_code(&list(None), 1), &["listing s3://backups", "certificate"]);
 }
 
+#[tag(soak, object_store)]
 #[test]
 fn a_store_under_tls_is_trusted_with_its_ca_in_the_settings() {
     let (buckets, keys) = (tempfile::tempdir().unwrap(), certificates("IP:127.0.0.1"));
@@ -209,6 +215,7 @@ fn a_store_under_tls_is_trusted_with_its_ca_in_the_settings() {
     assert_eq!(count(&cloud.url, &[("AWS_ALLOW_INVALID_CERTIFICATES", "true")]), Ok(0));
 }
 
+#[tag(soak, object_store)]
 #[test]
 fn a_wrong_key_is_reported() {
     // After the first call, moto accepts only the keys that it has issued.
@@ -219,6 +226,7 @@ fn a_wrong_key_is_reported() {
     assert!(!error.contains("testtest"), "{error}");
 }
 
+#[tag(soak, object_store)]
 #[test]
 fn a_full_bucket_is_listed_completely() {
     let buckets = tempfile::tempdir().unwrap();

@@ -11,11 +11,13 @@ use quorate_test::{
     HANG_TIMEOUT,
     etcd::{binary, wait_until},
     in_process::runtime,
+    tag,
     up::Up,
 };
 
 use crate::backup::manifests;
 
+#[tag(gate, object_store)]
 #[test]
 fn a_recorder_checks_only_its_own_cluster_and_store() {
     let (store, up) = (tempfile::tempdir().unwrap(), Up::start(&binary(Minor::V3_6), 3));

@@ -15,6 +15,7 @@ use quorate_test::{
     MILLIS, SECONDS,
     history::{History, client, delete, files_below, put},
     in_process::runtime,
+    tag,
     up::processes_below,
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -23,6 +24,7 @@ use crate::backup::replay::{lease_ids, mixed_history, ttl};
 
 const MIB: usize = 1 << 20;
 
+#[tag(soak, object_store)]
 #[test]
 fn requests_that_time_out_in_a_stalled_etcd_are_applied_once() {
     let (history, once) = (mixed_history(Minor::V3_6, 40), Once::new());
@@ -52,6 +54,7 @@ fn requests_that_time_out_in_a_stalled_etcd_are_applied_once() {
     });
 }
 
+#[tag(soak, object_store)]
 #[test]
 fn a_hundred_thousand_short_leases_are_forgotten() {
     let mut history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);
@@ -90,6 +93,7 @@ fn a_hundred_thousand_short_leases_are_forgotten() {
     assert_eq!(lease_ids(&etcd), [0; 0]);
 }
 
+#[tag(soak, object_store)]
 #[test]
 fn ten_times_the_quota_is_replayed_into_a_small_database() {
     const QUOTA: usize = 32 * MIB;

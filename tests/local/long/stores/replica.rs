@@ -12,6 +12,7 @@ use quorate_test::{
     history::files_below,
     in_process::runtime,
     output::{assert_contains_all, assert_exit_code, succeeds},
+    tag,
     up::Up,
 };
 
@@ -63,6 +64,7 @@ fn expected(replica: &Path) -> (Option<i64>, Option<i64>) {
     (reachable, mentioned.max())
 }
 
+#[tag(gate, object_store)]
 #[test]
 fn an_incomplete_replica_is_refused_or_restored_to_the_nearest_point() {
     let dir = tempfile::tempdir().unwrap();

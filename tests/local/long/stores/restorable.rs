@@ -8,6 +8,7 @@ use quorate_test::{
     HANG_TIMEOUT, contents,
     etcd::wait_until,
     output::{assert_contains_all, assert_exit_code},
+    tag,
 };
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -21,6 +22,7 @@ use crate::{
     bad_input::wait_for,
 };
 
+#[tag(gate, object_store)]
 #[test]
 fn a_store_that_loses_data_is_noticed() {
     let dir = tempfile::tempdir().unwrap();
@@ -53,6 +55,7 @@ fn a_store_that_loses_data_is_noticed() {
     wait_for(&up, "BackedUp", "True", &[]);
 }
 
+#[tag(gate, object_store)]
 #[test]
 fn a_time_at_which_the_recorder_was_suspended_is_refused() {
     let store = tempfile::tempdir().unwrap();
@@ -71,6 +74,7 @@ fn a_time_at_which_the_recorder_was_suspended_is_refused() {
     );
 }
 
+#[tag(gate, object_store)]
 #[test]
 fn recover_advises_a_restore_when_the_change_log_is_ahead_of_the_survivor() {
     let store = tempfile::tempdir().unwrap();

@@ -4,13 +4,14 @@ use std::fs;
 
 use jiff::Timestamp;
 use quorate_plan::version::Minor;
-use quorate_test::{etcd::binary, up::Up};
+use quorate_test::{etcd::binary, tag, up::Up};
 
 use crate::{
     backup::{manifests, with},
     bad_input::wait_for,
 };
 
+#[tag(soak, object_store)]
 #[test]
 fn a_corrected_spec_is_tried_at_once_although_the_retries_are_used_up() {
     let up = Up::start(&binary(Minor::V3_6), 3);

@@ -6,6 +6,7 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,
     output::{assert_contains_all, assert_exit_code},
+    tag,
     up::{self, Up},
 };
 
@@ -17,6 +18,7 @@ use crate::{
     bad_input::wait_for,
 };
 
+#[tag(gate, object_store)]
 #[test]
 fn every_damaged_or_missing_object_fails_the_check() {
     let store = tempfile::tempdir().unwrap();

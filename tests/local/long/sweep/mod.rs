@@ -17,6 +17,7 @@ use quorate_test::{
     old::at,
     scenario::client::{Endpoint, Login, read_files},
     sweep::{self, Cell, Fault, Member, Observation, Operation, Scope, Selection, State, Subject},
+    tag,
     up::processes_below,
 };
 use quorate_util::files;
@@ -25,11 +26,13 @@ use serde_json::Value;
 
 use self::machine::{Machine, with_private_mounts};
 
+#[tag(gate, root, heavy)]
 #[test]
 fn a_sample_of_operations_under_lasting_faults() {
     with_private_mounts(|| sweep::run::<Local>(Selection::Covering));
 }
 
+#[tag(soak, root, heavy)]
 #[test]
 fn no_fault_makes_an_operation_do_damage() {
     with_private_mounts(|| sweep::run::<Local>(Selection::All));

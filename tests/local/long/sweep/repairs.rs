@@ -1,7 +1,7 @@
 //! What Quorate repairs, what it leaves alone, and what it refuses to do.
 
 use quorate_test::{
-    HANG_TIMEOUT, etcd::wait_until, old::Etcdctl, output::assert_contains_all, sweep::messages, up::Up,
+    HANG_TIMEOUT, etcd::wait_until, old::Etcdctl, output::assert_contains_all, sweep::messages, tag, up::Up,
 };
 use rustix::process::Signal;
 
@@ -36,6 +36,7 @@ fn wait_for_replacement(up: &Up, member: &str) {
     up.wait_ready(3);
 }
 
+#[tag(gate, root)]
 #[test]
 fn unreadable_data_is_kept_while_the_other_members_are_managed() {
     with_cluster(|machine| {
@@ -57,6 +58,7 @@ fn unreadable_data_is_kept_while_the_other_members_are_managed() {
     });
 }
 
+#[tag(gate, root)]
 #[test]
 fn a_stale_or_truncated_database_is_named_and_replaced() {
     with_cluster(|machine| {
@@ -79,6 +81,7 @@ fn a_stale_or_truncated_database_is_named_and_replaced() {
     });
 }
 
+#[tag(gate, root)]
 #[test]
 fn a_restore_that_up_could_not_use_stops_no_member() {
     with_cluster(|machine| {
@@ -96,6 +99,7 @@ fn a_restore_that_up_could_not_use_stops_no_member() {
     });
 }
 
+#[tag(gate, root)]
 #[test]
 fn a_recovery_does_not_skip_an_unreadable_survivor() {
     with_cluster(|machine| {
@@ -108,6 +112,7 @@ fn a_recovery_does_not_skip_an_unreadable_survivor() {
     });
 }
 
+#[tag(gate, root)]
 #[test]
 fn a_repair_that_does_not_help_backs_off_and_keeps_the_evidence() {
     with_cluster(|machine| {

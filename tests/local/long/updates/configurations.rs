@@ -19,6 +19,7 @@ use quorate_test::{
     etcd::{Binary, binary, wait_until},
     output::succeeds,
     ports::free_port,
+    tag,
     up::Up,
 };
 use quorate_util::{cgroup::Cgroup, files, yaml};
@@ -110,6 +111,7 @@ fn postpone_retry(up: &mut Up) {
     up.run();
 }
 
+#[tag(gate)]
 #[test]
 fn a_rejected_edit_is_applied_when_the_known_good_configuration_can_no_longer_run() {
     let etcd = FaultyEtcd::new(Minor::V3_6);
@@ -144,6 +146,7 @@ fn a_rejected_edit_is_applied_when_the_known_good_configuration_can_no_longer_ru
     assert_eq!(with_client(&up, contents::all), keys);
 }
 
+#[tag(gate)]
 #[test]
 fn the_last_member_of_an_upgrade_returns_while_the_cluster_version_is_the_old_one() {
     let old = binary(Minor::V3_6);
@@ -164,6 +167,7 @@ fn the_last_member_of_an_upgrade_returns_while_the_cluster_version_is_the_old_on
     assert_eq!(up.names(), members);
 }
 
+#[tag(gate)]
 #[test]
 fn a_recovery_uses_the_new_version_once_the_cluster_version_has_moved() {
     let new = FaultyEtcd::new(Minor::V3_7);
@@ -204,6 +208,7 @@ fn a_recovery_uses_the_new_version_once_the_cluster_version_has_moved() {
     assert_eq!(with_client(&up, contents::all), keys);
 }
 
+#[tag(gate, root)]
 #[test]
 fn a_trial_that_is_skipped_for_lack_of_memory_lifts_no_rejection() {
     const ERROR: &str = "flag provided but not defined";

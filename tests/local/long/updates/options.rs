@@ -4,6 +4,7 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     SECONDS,
     etcd::{EXTREME_OPTIONS, binary},
+    tag,
     up::Up,
 };
 
@@ -21,6 +22,7 @@ fn edit(up: &Up, options: &str, is_applied: bool, text: &str) {
     });
 }
 
+#[tag(gate, alone)]
 #[test]
 fn extreme_options_are_rejected_or_can_be_reverted() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

@@ -16,6 +16,7 @@ use quorate_test::{
     etcd::{binary, http_status},
     load::{Load, RATE},
     output::assert_exit_code,
+    tag,
     up::{Up, read_status},
 };
 
@@ -82,16 +83,19 @@ fn flip(sizes: &[(i64, u64)]) {
     assert_eq!(i64::try_from(up.processes().len()).unwrap(), last);
 }
 
+#[tag(gate)]
 #[test]
 fn from_3_to_5_and_back_within_a_second() {
     flip(&[(5, 700), (3, 3000)]);
 }
 
+#[tag(gate)]
 #[test]
 fn from_3_to_7_and_to_5_while_still_scaling() {
     flip(&[(7, 9000), (5, 1000)]);
 }
 
+#[tag(gate)]
 #[test]
 fn a_wait_for_a_size_fails_when_someone_else_reverts_it() {
     let up = Up::start(&binary(Minor::V3_6), 3);

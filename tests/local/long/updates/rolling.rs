@@ -8,11 +8,13 @@ use quorate_test::{
     etcd::{Binary, binary},
     load::{Load, RATE},
     readiness::Watch,
+    tag,
 };
 use rustix::process::Signal;
 
 use crate::rolling::{CHANGE_TIMEOUT, applied, change, fake_etcd, generation, has_flag, spec, start};
 
+#[tag(gate)]
 #[test]
 fn from_3_5_to_3_7_and_back_under_load() {
     let binaries = [Minor::V3_5, Minor::V3_6, Minor::V3_7].map(binary);
@@ -81,6 +83,7 @@ fn broken(dir: &tempfile::TempDir, version: &str) -> Binary {
     fake_etcd(dir, version, &format!("{trial}\necho 'panic: not today' >&2\nexit 1"))
 }
 
+#[tag(gate)]
 #[test]
 fn a_binary_that_crashes_affects_one_member_which_returns_by_itself() {
     let dir = tempfile::tempdir().unwrap();
@@ -125,6 +128,7 @@ fn stops_at_one_member(good: &Binary, bad: &Binary) {
     assert!(lowest.by_status >= 2 && lowest.by_readyz >= 2, "{lowest}");
 }
 
+#[tag(gate)]
 #[test]
 fn a_member_that_hangs_is_updated_first_and_quorum_is_kept() {
     let etcd = binary(Minor::V3_6);
@@ -148,6 +152,7 @@ fn a_member_that_hangs_is_updated_first_and_quorum_is_kept() {
     assert!(lowest.by_status >= 3 && lowest.by_readyz >= 3, "{lowest}");
 }
 
+#[tag(gate)]
 #[test]
 fn a_spec_that_changes_during_an_update_converges_to_the_last_edit() {
     let binaries = [binary(Minor::V3_5), binary(Minor::V3_6)];

@@ -6,6 +6,7 @@ use quorate_plan::version::{DEFAULT_VERSION, Minor};
 use quorate_test::{
     etcd::{binary, former_default, wait_until},
     output::{assert_contains_all, succeeds},
+    tag,
     up::Up,
 };
 
@@ -23,6 +24,7 @@ fn offered(others: &[Minor]) -> Up {
     up
 }
 
+#[tag(soak, former_etcd)]
 #[test]
 fn a_new_cluster_takes_the_newest_release_of_the_default_line() {
     let mut up = offered(&Minor::ALL);
@@ -31,6 +33,7 @@ fn a_new_cluster_takes_the_newest_release_of_the_default_line() {
     assert!(!up.log().contains("upgrade to"), "{}", up.log());
 }
 
+#[tag(soak, former_etcd)]
 #[test]
 fn removing_the_version_reverts_an_upgrade_that_has_not_reached_every_member() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -54,6 +57,7 @@ fn removing_the_version_reverts_an_upgrade_that_has_not_reached_every_member() {
     assert!(!names.iter().any(has_new_version));
 }
 
+#[tag(soak, former_etcd)]
 #[test]
 fn an_affected_release_is_taken_with_a_warning_and_kept() {
     let (mut up, fix) = (offered(&[Minor::V3_7]), format!("upgrade to {DEFAULT_VERSION}"));

@@ -3,10 +3,11 @@
 use std::fs;
 
 use quorate_plan::version::Minor;
-use quorate_test::{contents, etcd::binary, output::succeeds, up::Up};
+use quorate_test::{contents, etcd::binary, output::succeeds, tag, up::Up};
 
 use crate::backup::{fill, recover::recover, serve, with_client};
 
+#[tag(soak)]
 #[test]
 fn a_survivor_whose_database_is_ahead_of_its_wal_is_recovered_with_every_key() {
     for minor in Minor::ALL {

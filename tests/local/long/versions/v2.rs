@@ -1,10 +1,11 @@
 //! Further cases of [`crate::v2`].
 
 use quorate_plan::version::Minor;
-use quorate_test::{SECONDS, etcd::binary, up::Up};
+use quorate_test::{SECONDS, etcd::binary, tag, up::Up};
 
 use crate::{bad_input::wait_for, v2::put_v2_key};
 
+#[tag(soak)]
 #[test]
 fn v2_data_blocks_an_upgrade_and_the_suggested_remedy_works() {
     let (old, new) = (binary(Minor::V3_5), binary(Minor::V3_6));

@@ -1,6 +1,9 @@
 //! The chart as a dependency of the chart in `tests/operator/chart/cluster/parent`.
 
-use quorate_test::tree::{Objects, objects, only, output_text, run, tool};
+use quorate_test::{
+    tag,
+    tree::{Objects, objects, only, output_text, run, tool},
+};
 use serde_json::{Value, json};
 
 use super::{CHART, helm, names, objects::assert_valid};
@@ -15,6 +18,7 @@ fn render(values: &Value) -> Result<Objects, String> {
     helm(&["template", "shop", parent, "--no-hooks"], values).map(|text| objects(&text))
 }
 
+#[tag(go_tools)]
 #[test]
 fn each_alias_is_a_cluster_of_its_own() {
     let users = json!({"app": {"spec": {"access": [{"prefix": "/", "may": "Read"}]}}});
@@ -34,11 +38,13 @@ fn each_alias_is_a_cluster_of_its_own() {
     assert_eq!(assert_valid(&all), 4);
 }
 
+#[tag(go_tools)]
 #[test]
 fn enabled_works_with_and_without_a_condition() {
     assert_eq!(names(&render(&json!({"etcd": {"enabled": false}})).unwrap()), [""; 0]);
 }
 
+#[tag(go_tools)]
 #[test]
 fn the_named_templates_follow_the_values() {
     let data = |values: Value| only(&render(&json!({"etcd": values})).unwrap(), "ConfigMap")["data"].clone();
@@ -69,6 +75,7 @@ fn the_named_templates_follow_the_values() {
     assert_eq!(data(values), changed);
 }
 
+#[tag(go_tools)]
 #[test]
 fn the_parent_cannot_refer_to_a_missing_user() {
     for user in [json!({"enabled": false}), Value::Null] {

@@ -4,7 +4,7 @@ use kube_cel::{Validator, compile_schema};
 use quorate_api::crds;
 use quorate_test::{
     pages::{Page, with_sample_values},
-    schema,
+    schema, tag,
     tree::{self, Objects, only, read},
 };
 use quorate_util::yaml;
@@ -35,17 +35,20 @@ fn full() -> Value {
     yaml::from_str(&read("tests/operator/chart/cluster/values/full.yaml")).unwrap()
 }
 
+#[tag(go_tools)]
 #[test]
 fn helm_lint_passes() {
     helm(&["lint", "--strict", CHART], &full()).unwrap();
 }
 
+#[tag(go_tools)]
 #[test]
 fn the_resources_are_valid_for_the_crds() {
     assert_eq!(assert_valid(&render(&json!({})).unwrap()), 1);
     assert_eq!(assert_valid(&render(&full()).unwrap()), 3);
 }
 
+#[tag(go_tools)]
 #[test]
 fn the_values_in_the_manual_are_valid() {
     let mut count = 0;
@@ -65,6 +68,7 @@ fn the_values_in_the_manual_are_valid() {
     assert_eq!(count, 3);
 }
 
+#[tag(go_tools)]
 #[test]
 fn the_production_values_create_the_objects_of_the_production_example() {
     let example = |name: &str| with_sample_values(&read(&format!("examples/{name}.yaml")));
@@ -84,6 +88,7 @@ fn the_production_values_create_the_objects_of_the_production_example() {
     }
 }
 
+#[tag(go_tools)]
 #[test]
 fn the_backup_volume_is_also_the_default_source_of_a_new_cluster() {
     let source = |from: Value| {
@@ -97,6 +102,7 @@ fn the_backup_volume_is_also_the_default_source_of_a_new_cluster() {
     assert_eq!(source(json!({"store": {"url": "s3://other"}})), json!({"url": "s3://other"}));
 }
 
+#[tag(go_tools)]
 #[test]
 fn a_disabled_release_has_no_objects() {
     let mut values = full();
@@ -104,6 +110,7 @@ fn a_disabled_release_has_no_objects() {
     assert_eq!(names(&render(&values).unwrap()), [""; 0]);
 }
 
+#[tag(go_tools)]
 #[test]
 fn fields_that_the_chart_does_not_know_are_passed_through() {
     let future = json!({"flag": false, "zero": 0, "empty": {}, "none": [], "large": 8_589_934_592_u64});
@@ -116,6 +123,7 @@ fn fields_that_the_chart_does_not_know_are_passed_through() {
     assert_eq!(only(&all, "EtcdUser")["spec"], json!({"cluster": "demo", "access": [], "future": future}));
 }
 
+#[tag(go_tools)]
 #[test]
 fn string_values_are_not_converted() {
     let texts = [
@@ -156,6 +164,7 @@ fn string_values_are_not_converted() {
     }
 }
 
+#[tag(go_tools)]
 #[test]
 fn the_backup_volume_is_kept_whatever_the_annotations_say() {
     let mut values = full();
@@ -166,6 +175,7 @@ fn the_backup_volume_is_kept_whatever_the_annotations_say() {
     assert_eq!(only(&all, "EtcdCluster")["spec"]["backup"]["store"]["claimName"], pvc["name"]);
 }
 
+#[tag(go_tools)]
 #[test]
 fn a_hook_protects_the_release_and_leaves_each_user_removable() {
     let values = json!({
@@ -182,6 +192,7 @@ fn a_hook_protects_the_release_and_leaves_each_user_removable() {
 }
 
 /// Argo CD adds a finalizer to every Application that has a `pre-delete` hook.
+#[tag(go_tools)]
 #[test]
 fn an_unprotected_cluster_has_no_hook() {
     let as_argo_cd = ["template", "demo", CHART, "--api-versions=quorate.dev/v1alpha1/EtcdCluster"];
@@ -191,6 +202,7 @@ fn an_unprotected_cluster_has_no_hook() {
     }
 }
 
+#[tag(go_tools)]
 #[test]
 fn the_pod_monitor_scrapes_as_that_of_the_operator_does() {
     let values = json!({"metrics": {"podMonitor": {"enabled": true}}});
@@ -200,6 +212,7 @@ fn the_pod_monitor_scrapes_as_that_of_the_operator_does() {
     assert_eq!(endpoints(&ours), endpoints(&theirs));
 }
 
+#[tag(go_tools)]
 #[test]
 fn the_notes_name_the_credentials_and_the_risks() {
     let notes = |values: Value| {

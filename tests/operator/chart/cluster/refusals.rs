@@ -2,8 +2,11 @@
 
 use serde_json::json;
 
+use quorate_test::tag;
+
 use super::{CHART, helm, render};
 
+#[tag(go_tools)]
 #[test]
 fn invalid_values_are_rejected_by_name() {
     let access = json!([{"prefix": "/a/", "may": "Read"}]);
@@ -44,6 +47,7 @@ fn invalid_values_are_rejected_by_name() {
     }
 }
 
+#[tag(go_tools)]
 #[test]
 fn a_release_name_that_is_not_a_valid_cluster_name_needs_an_override() {
     for release in ["1st", "a.b", &"a".repeat(41)] {

@@ -5,6 +5,8 @@ use std::time::Duration;
 use fastrand::Rng;
 use tokio::time::{Instant, sleep, timeout};
 
+use quorate_test::tag;
+
 use crate::leader_election::{
     Leaders, elector,
     fake::{Link, Mode, Server},
@@ -74,6 +76,7 @@ async fn hours_of_faults(seed: u64) {
     );
 }
 
+#[tag(gate)]
 #[tokio::test(start_paused = true)]
 async fn there_is_at_most_one_leader_under_faults() {
     for seed in 1..=8 {

@@ -21,7 +21,7 @@ use quorate_test::{
         eventually,
         process::RegistratorProcess,
     },
-    tree,
+    tag, tree,
     up::Up,
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -75,6 +75,7 @@ pub fn query(port: u16, name: &str, kind: u16) -> Option<Vec<(u16, Vec<u8>)>> {
     Some(found)
 }
 
+#[tag(soak, clients)]
 #[tokio::test(flavor = "multi_thread")]
 async fn coredns_answers_with_addresses_and_ports() {
     let coredns = find("coredns").expect("this test needs coredns");
@@ -163,6 +164,7 @@ fn registrator_command(guide: &Guide, up: &Up) -> String {
 }
 
 /// Follows `docs/clients/service-discovery.md`, on a cluster with TLS and authentication.
+#[tag(soak, clients)]
 #[tokio::test(flavor = "multi_thread")]
 async fn coredns_and_traefik_follow_the_containers_as_users() {
     let (coredns, traefik) = (find("coredns").expect("this test needs coredns"), tree::tool("traefik"));
@@ -242,6 +244,7 @@ async fn coredns_and_traefik_follow_the_containers_as_users() {
     wait_until("the route is removed", || fetch(http_port).as_deref() == Some("404 page not found"));
 }
 
+#[tag(soak, clients)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_resolver_of_etcds_go_client_finds_all_instances() {
     let go = find("go").expect("this test needs go");

@@ -4,6 +4,7 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::{Cluster, binary},
     registrator::{eventually, process::RegistratorProcess, registry::Registry},
+    tag,
 };
 
 use crate::real::{Containers, WAIT, docker, image};
@@ -17,6 +18,7 @@ async fn docker_all(verb: &[&str], names: &[String]) {
     tokio::task::spawn_blocking(run).await.unwrap().unwrap();
 }
 
+#[tag(soak, docker, clients)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_real_engine_has_no_missing_or_stale_keys() {
     docker(&["version", "--format", "{{.Server.Version}}"]).expect("this test needs a Docker engine");

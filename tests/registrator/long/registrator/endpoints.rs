@@ -8,6 +8,7 @@ use quorate_test::{
         engine::{Run, id_of},
         registry::Registry,
     },
+    tag,
 };
 
 use crate::{
@@ -15,6 +16,7 @@ use crate::{
     lifecycle::{Fixture, PREFIX},
 };
 
+#[tag(soak, container_engine)]
 #[tokio::test(flavor = "multi_thread")]
 async fn other_members_of_the_same_cluster_stand_in_for_the_configured_endpoint() {
     let etcd = Cluster::start(&binary(Minor::V3_6), 3, &[]);
@@ -46,6 +48,7 @@ async fn other_members_of_the_same_cluster_stand_in_for_the_configured_endpoint(
     }
 }
 
+#[tag(soak, container_engine)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_password_works_before_while_and_after_authentication_is_enabled() {
     // The last two users lose access to the marker that they wrote while authentication was disabled.

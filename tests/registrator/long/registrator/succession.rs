@@ -1,6 +1,9 @@
 //! Further cases of [`crate::succession`].
 
-use quorate_test::registrator::{engine::Run, eventually};
+use quorate_test::{
+    registrator::{engine::Run, eventually},
+    tag,
+};
 use rustix::process::Signal;
 
 use crate::{
@@ -8,6 +11,7 @@ use crate::{
     succession::{LONG_LEASE, cloned_engine},
 };
 
+#[tag(gate, container_engine)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_name_replaces_only_the_exited_registrator_of_the_same_engine_and_prefix() {
     let stage = Fixture::new().await;
@@ -38,6 +42,7 @@ async fn a_new_name_replaces_only_the_exited_registrator_of_the_same_engine_and_
     assert_eq!(watcher.deleted().len(), 2, "{:?}", watcher.deleted());
 }
 
+#[tag(gate, container_engine)]
 #[tokio::test(flavor = "multi_thread")]
 async fn two_engines_that_both_hold_a_name_do_not_delete_each_others_keys() {
     let mut stage = Fixture::new().await.serving(&["web"], &LONG_LEASE).await;

@@ -8,10 +8,12 @@ use quorate_test::{
     corruption::duplicate_child,
     etcd::{Cluster, binary},
     in_process::runtime,
+    tag,
 };
 
 use super::{DATABASE, SECTOR, break_meta_checksum, edit, fill, segment};
 
+#[tag(gate)]
 #[test]
 fn only_files_that_etcd_cannot_use_are_damaged() {
     [Minor::V3_5, Minor::V3_6, Minor::V3_7].into_iter().for_each(inspect_copies);

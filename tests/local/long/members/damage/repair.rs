@@ -12,6 +12,7 @@ use quorate_test::{
     number,
     old::Etcdctl,
     sweep::messages,
+    tag,
     up::Up,
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -112,21 +113,25 @@ fn any_damage_is_repaired(minor: Minor) {
     }
 }
 
+#[tag(gate)]
 #[test]
 fn any_damage_is_repaired_on_3_5() {
     any_damage_is_repaired(Minor::V3_5);
 }
 
+#[tag(gate)]
 #[test]
 fn any_damage_is_repaired_on_3_6() {
     any_damage_is_repaired(Minor::V3_6);
 }
 
+#[tag(gate)]
 #[test]
 fn any_damage_is_repaired_on_3_7() {
     any_damage_is_repaired(Minor::V3_7);
 }
 
+#[tag(gate)]
 #[test]
 fn the_last_copies_are_kept_and_start_once_their_files_are_repaired() {
     let (mut up, written) = start(Minor::V3_6);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, process::Command, thread::sleep};
 
 use etcd_client::{Permission, PermissionType, RoleRevokePermissionOptions};
-use quorate_test::{MILLIS, SECONDS, clients::Process, registrator::registry::Registry};
+use quorate_test::{MILLIS, SECONDS, clients::Process, registrator::registry::Registry, tag};
 
 use super::{
     docker::{IMAGE, on_private_host, output, until_ok},
@@ -25,6 +25,7 @@ fn replace(stage: &Stage, old: &str, new: &str) {
     stage.docker.run_web(new, "-p 80");
 }
 
+#[tag(soak, root, container_engine)]
 #[test]
 fn the_keys_follow_while_each_fsync_takes_seconds() {
     on_private_host(|docker| {
@@ -57,6 +58,7 @@ fn the_keys_follow_while_each_fsync_takes_seconds() {
     });
 }
 
+#[tag(soak, root, container_engine)]
 #[test]
 fn the_lease_and_the_keys_outlast_other_requests_that_fail() {
     on_private_host(|docker| {
@@ -84,6 +86,7 @@ fn the_lease_and_the_keys_outlast_other_requests_that_fail() {
     });
 }
 
+#[tag(soak, root, container_engine)]
 #[test]
 fn a_write_that_arrives_after_its_container_has_gone_is_undone() {
     on_private_host(|docker| {
@@ -118,6 +121,7 @@ fn a_write_that_arrives_after_its_container_has_gone_is_undone() {
     });
 }
 
+#[tag(soak, root, container_engine)]
 #[test]
 fn huge_containers_and_values_do_not_affect_other_keys() {
     on_private_host(|docker| {
@@ -150,6 +154,7 @@ fn huge_containers_and_values_do_not_affect_other_keys() {
     });
 }
 
+#[tag(soak, root, container_engine)]
 #[test]
 fn a_full_database_keeps_only_the_keys_with_a_live_address() {
     on_private_host(|docker| {
@@ -178,6 +183,7 @@ fn a_full_database_keeps_only_the_keys_with_a_live_address() {
     });
 }
 
+#[tag(soak, root, container_engine)]
 #[test]
 fn a_key_that_is_too_large_or_denied_fails_alone() {
     on_private_host(|docker| {
@@ -232,6 +238,7 @@ fn a_key_that_is_too_large_or_denied_fails_alone() {
     });
 }
 
+#[tag(soak, root, container_engine)]
 #[test]
 fn a_label_cannot_forge_a_log_line() {
     on_private_host(|docker| {

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, thread::sleep};
 
 use fastrand::Rng;
-use quorate_test::{MILLIS, SECONDS, number, registrator::process::RegistratorProcess};
+use quorate_test::{MILLIS, SECONDS, number, registrator::process::RegistratorProcess, tag};
 
 use super::{
     docker::{ADDRESS, Docker, on_private_host, until_ok},
@@ -30,11 +30,13 @@ enum Event {
     RestartRegistrator,
 }
 
+#[tag(soak, root, container_engine)]
 #[test]
 fn the_keys_converge_with_a_lease() {
     on_private_host(|docker| run(docker, 30));
 }
 
+#[tag(soak, root, container_engine)]
 #[test]
 fn the_keys_converge_without_a_lease() {
     on_private_host(|docker| run(docker, 0));

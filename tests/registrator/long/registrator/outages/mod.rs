@@ -15,11 +15,13 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::{Etcd, binary},
     registrator::{eventually, registry::Registry},
+    tag,
 };
 
 use self::docker::{ADDRESS, Docker, keys_of, on_private_host, responder, until_ok};
 use crate::{lifecycle::PREFIX, scenarios::Preview};
 
+#[tag(soak, root, container_engine)]
 #[test]
 fn a_recreated_registrator_container_takes_over_without_a_gap_or_duplicates() {
     on_private_host(|docker| tokio::runtime::Runtime::new().unwrap().block_on(recreate(&docker)));
@@ -60,6 +62,7 @@ async fn recreate(docker: &Docker) {
     eventually("one marker", async || registry.keys("quorate/").await.len() == 1).await;
 }
 
+#[tag(soak, root, container_engine)]
 #[test]
 fn labels_choose_an_address_that_leads_to_the_container() {
     on_private_host(|docker| {

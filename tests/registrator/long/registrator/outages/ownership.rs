@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_test::tag;
+
 use super::{
     docker::{ADDRESS, on_private_host, until_ok},
     proxy::BOOKKEEPING,
@@ -9,6 +11,7 @@ use super::{
 };
 use crate::lifecycle::{PREFIX, key};
 
+#[tag(gate, root, container_engine)]
 #[test]
 fn manual_keys_survive_and_the_leftovers_of_earlier_releases_do_not() {
     on_private_host(|docker| {
@@ -45,6 +48,7 @@ fn manual_keys_survive_and_the_leftovers_of_earlier_releases_do_not() {
     });
 }
 
+#[tag(gate, root, container_engine)]
 #[test]
 fn the_keys_of_the_fork_are_adopted_or_reported() {
     on_private_host(|docker| {

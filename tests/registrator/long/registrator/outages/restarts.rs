@@ -10,6 +10,7 @@ use quorate_test::{
         process::RegistratorProcess,
         registry::Registry,
     },
+    tag,
 };
 
 use super::{
@@ -48,6 +49,7 @@ fn end_runs(stage: &Stage) {
         .block_on(stage.registry.put(&name, &format!("{place} {details}"), marker.lease()));
 }
 
+#[tag(gate, root, container_engine)]
 #[test]
 fn a_lone_registrator_does_not_wait_for_itself() {
     on_private_host(|docker| {
@@ -78,6 +80,7 @@ fn a_lone_registrator_does_not_wait_for_itself() {
     });
 }
 
+#[tag(gate, root, container_engine)]
 #[test]
 fn keys_without_a_lease_are_removed_or_reported_after_all_containers_have_stopped() {
     on_private_host(|docker| {
@@ -109,6 +112,7 @@ fn keys_without_a_lease_are_removed_or_reported_after_all_containers_have_stoppe
     });
 }
 
+#[tag(gate, root, container_engine)]
 #[test]
 fn a_refused_host_gets_the_name_only_when_the_lease_has_ended() {
     on_private_host(|docker| {
@@ -143,6 +147,7 @@ fn a_refused_host_gets_the_name_only_when_the_lease_has_ended() {
     });
 }
 
+#[tag(gate, root, container_engine)]
 #[test]
 fn a_restart_applies_other_flags_without_a_gap() {
     on_private_host(|docker| {
@@ -169,6 +174,7 @@ fn a_restart_applies_other_flags_without_a_gap() {
     });
 }
 
+#[tag(gate, root, container_engine)]
 #[test]
 fn a_key_that_two_registrators_want_gets_one_owner_and_one_warning() {
     on_private_host(|docker| {
@@ -189,6 +195,7 @@ fn a_key_that_two_registrators_want_gets_one_owner_and_one_warning() {
     });
 }
 
+#[tag(gate, root, container_engine)]
 #[test]
 fn the_later_of_two_registrators_that_take_a_key_keeps_it() {
     on_private_host(|docker| {
@@ -221,6 +228,7 @@ fn the_later_of_two_registrators_that_take_a_key_keeps_it() {
     });
 }
 
+#[tag(gate, root, container_engine)]
 #[test]
 fn a_sidecar_asks_for_no_permission_when_authentication_is_enabled() {
     on_private_host(|docker| {

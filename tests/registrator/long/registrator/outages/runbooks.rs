@@ -3,11 +3,13 @@
 use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::{Etcd, binary},
+    tag,
     terminal::Terminal,
 };
 
 use super::docker::{ADDRESS, on_private_host};
 
+#[tag(soak, root, container_engine)]
 #[test]
 fn the_runbooks_show_a_conflict_a_lost_lease_and_a_twin() {
     on_private_host(|docker| {

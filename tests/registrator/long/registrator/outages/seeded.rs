@@ -11,6 +11,7 @@ use quorate_test::{
     etcd::{binary, http_status},
     number,
     registrator::process::RegistratorProcess,
+    tag,
     up::Up,
     users::user,
 };
@@ -73,6 +74,7 @@ fn actions() -> Vec<Action> {
     all
 }
 
+#[tag(gate, root, container_engine)]
 #[test]
 fn the_keys_match_the_containers_after_every_disruption() {
     on_private_host(|docker| {

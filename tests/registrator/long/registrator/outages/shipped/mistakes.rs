@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use jiff::Timestamp;
 use quorate_pki::{Ca, Request};
-use quorate_test::SECONDS;
+use quorate_test::{SECONDS, tag};
 
 use super::{
     super::{
@@ -160,6 +160,7 @@ fn has_only(log: &str, remedy: &str) -> bool {
     log.matches(remedy).count() == 1 && !log.lines().any(|line| is_complaint(line) && !line.contains(remedy))
 }
 
+#[tag(soak, root, container_engine, clients)]
 #[test]
 fn a_fatal_mistake_gets_one_message_with_its_remedy() {
     on_private_host(|docker| {
@@ -205,6 +206,7 @@ fn a_fatal_mistake_gets_one_message_with_its_remedy() {
     });
 }
 
+#[tag(soak, root, container_engine, clients)]
 #[test]
 fn the_short_command_is_quiet_unless_a_setting_is_suspicious() {
     on_private_host(|docker| {
@@ -234,6 +236,7 @@ fn the_short_command_is_quiet_unless_a_setting_is_suspicious() {
     });
 }
 
+#[tag(soak, root, container_engine, clients)]
 #[test]
 fn the_short_command_survives_a_restart_together_with_etcd() {
     on_private_host(|docker| {

@@ -13,7 +13,7 @@ use quorate_test::{
     clients::{self, AUTHENTICATION, Process, credentials, read},
     etcd::binary,
     guide::Guide,
-    tree,
+    tag, tree,
     up::Up,
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -96,6 +96,7 @@ fn check_restart(stage: &mut Stage, shell: &Shell, file: &str) {
     assert!(!log.contains(crate::succession::WAITING), "{log}");
 }
 
+#[tag(soak, root, container_engine, clients)]
 #[test]
 fn the_guide_the_unit_and_the_compose_file_fail_no_request() {
     on_private_host(|docker| {
@@ -138,6 +139,7 @@ fn the_guide_the_unit_and_the_compose_file_fail_no_request() {
     });
 }
 
+#[tag(soak, root, container_engine, clients)]
 #[test]
 fn the_socket_proxy_fails_no_request_and_survives_a_restart_of_docker() {
     on_private_host(|docker| {
@@ -160,6 +162,7 @@ fn the_socket_proxy_fails_no_request_and_survives_a_restart_of_docker() {
     });
 }
 
+#[tag(soak, root, container_engine, clients)]
 #[test]
 fn the_guide_lists_a_key_that_the_fork_left_behind() {
     on_private_host(|docker| {
@@ -173,6 +176,7 @@ fn the_guide_lists_a_key_that_the_fork_left_behind() {
     });
 }
 
+#[tag(soak, root, container_engine, clients)]
 #[test]
 fn the_dns_example_fails_no_request() {
     on_private_host(|docker| {
@@ -206,6 +210,7 @@ fn default_cluster(users: &str, names: &[&str]) -> Up {
     up
 }
 
+#[tag(soak, root, container_engine, clients)]
 #[test]
 fn the_commands_for_tls_fail_no_request() {
     on_private_host(|docker| {
@@ -229,6 +234,7 @@ fn the_commands_for_tls_fail_no_request() {
     });
 }
 
+#[tag(soak, root, container_engine, clients)]
 #[test]
 fn each_of_two_sidecars_registers_only_its_own_project() {
     on_private_host(|docker| {
