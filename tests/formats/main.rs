@@ -16,10 +16,11 @@
 mod added_fields;
 mod backups;
 mod cluster_dir;
+mod hosts;
 mod kubernetes;
-mod long;
 mod registrator;
 mod rejection;
+mod upgrades;
 
 use std::{
     collections::BTreeMap,

@@ -9,11 +9,23 @@
 )]
 #![allow(unreachable_pub, reason = "a binary exports nothing")]
 
+mod backups;
 mod cleanup;
-mod long;
-mod planned;
+mod exit_codes;
+mod helpers;
+mod installation;
+mod isolation;
+mod migration;
+mod monitoring;
+mod outages;
+mod report;
 mod scenario;
-mod setup;
+mod slow;
+mod sweep;
+mod systemd;
+mod tls;
+mod updates;
+mod users;
 
 use quorate_test::{hosts::Hosts, load::Outcome};
 

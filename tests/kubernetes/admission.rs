@@ -3,7 +3,7 @@
 use quorate_test::kubernetes::namespace::TestNamespace;
 use serde_json::{Value, json};
 
-use crate::adoption::until;
+use crate::migration::adoption::until;
 
 /// The message of [`Policy::refusing`].
 pub const REFUSAL: &str = "the test forbids this";

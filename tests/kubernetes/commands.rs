@@ -10,7 +10,7 @@ use quorate_plan::status::ClusterStatus;
 use quorate_test::kubernetes::namespace::TestNamespace;
 use serde_json::Value;
 
-use crate::adoption::until;
+use crate::migration::adoption::until;
 
 const QUORATE: &str = env!("CARGO_BIN_EXE_quorate");
 

@@ -4,7 +4,7 @@ use std::{cell::RefCell, collections::BTreeSet};
 
 use quorate_test::{kubernetes::namespace::TestNamespace, load::connect};
 
-use crate::{adoption::etcdctl, tls::eventually};
+use crate::{migration::adoption::etcdctl, tls::eventually};
 
 #[test]
 fn members_leave_the_service_to_be_defragmented_and_writes_resume() {

@@ -2,7 +2,7 @@
 
 use quorate_test::{
     kubernetes::namespace::TestNamespace,
-    scenario::{Setup, run},
+    scenario::{Platform, Setup, exit_codes, rejected_edit, run, run_alone},
     tag,
 };
 
@@ -10,4 +10,35 @@ use quorate_test::{
 #[test]
 fn plain_text_with_passwords() {
     run(&mut TestNamespace::new("quorate-scenario"), Setup { tls: false, auth: true });
+}
+
+#[tag(gate)]
+#[test]
+fn an_exit_code_tells_whether_the_change_is_in_effect() {
+    let mut namespace = TestNamespace::new("quorate-exit-codes");
+    Platform::create(&mut namespace, &["tls: {}"]);
+    exit_codes::run(&namespace, 'K', |line| {
+        if line == "@pause" {
+            namespace.apply("demo", "size: 3\ntls: {}\npaused: true");
+        }
+        None
+    });
+}
+
+#[tag(gate, alone)]
+#[test]
+fn tls_with_authentication_is_quiet() {
+    run_alone(&mut TestNamespace::new("quorate-scenario"));
+}
+
+#[tag(soak)]
+#[test]
+fn tls_without_authentication() {
+    run(&mut TestNamespace::new("quorate-scenario"), Setup { tls: true, auth: false });
+}
+
+#[tag(gate)]
+#[test]
+fn a_rejected_edit_reaches_no_member() {
+    rejected_edit::run(&mut TestNamespace::new("quorate-rejected-edit"));
 }

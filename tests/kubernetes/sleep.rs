@@ -3,7 +3,7 @@
 use quorate_pki::Certificate;
 use quorate_test::kubernetes::namespace::{TestNamespace, secret};
 
-use crate::{adoption::etcdctl, tls::eventually};
+use crate::{migration::adoption::etcdctl, tls::eventually};
 
 #[test]
 fn a_cluster_wakes_up_with_its_data_and_the_current_dns_names_and_labels() {

@@ -9,12 +9,13 @@
 )]
 #![allow(unreachable_pub, reason = "a binary exports nothing")]
 
+mod administrator;
 mod adoption;
-mod backup;
+mod backups;
 mod bad_input;
 mod clients;
 mod commands;
-mod divergence;
+mod crashes;
 mod environment;
 mod etcd_client;
 mod etcd_flags;
@@ -23,21 +24,18 @@ mod foreign_certificates;
 mod fuzz;
 mod guard;
 mod isolation;
-mod join;
 mod keys;
-mod long;
 mod maintenance;
-mod observability;
+mod members;
+mod migration;
+mod monitoring;
 mod old_kernel;
-mod passwords;
-mod repair;
 mod report;
-mod resize;
-mod rolling;
-mod scaling;
 mod scenario;
-mod shrink;
+mod slow;
+mod sweep;
 mod tls;
 mod tutorials;
+mod updates;
 mod users;
-mod v2;
+mod versions;

@@ -9,9 +9,9 @@
 )]
 #![allow(unreachable_pub, reason = "a binary exports nothing")]
 
+mod argo_cd;
 mod chart;
 mod crds;
 mod leader_election;
-mod long;
 mod render;
 mod validation;

@@ -13,6 +13,7 @@
 mod address;
 mod cases;
 mod command_line;
+mod consumers;
 mod endpoints;
 mod exits;
 mod faults;
@@ -20,8 +21,8 @@ mod hostile;
 mod hosts;
 mod inspection;
 mod lifecycle;
-mod long;
 mod metadata;
+mod outages;
 mod ownership;
 mod real;
 mod scenarios;

@@ -9,6 +9,7 @@
 )]
 #![allow(unreachable_pub, reason = "a binary exports nothing")]
 
+mod arm64;
 mod checkout;
 mod directions;
 mod docs;
@@ -16,11 +17,14 @@ mod exit_codes;
 mod features;
 mod images;
 mod layout;
-mod long;
+mod macos;
 mod noise;
+mod packages;
 mod purity;
 mod quick_start;
+mod recording;
 mod release;
+mod robustness;
 mod runner;
 mod suites;
 mod sweep;

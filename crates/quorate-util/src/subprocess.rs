@@ -91,7 +91,7 @@ pub fn quoted(text: impl ToString) -> String {
 mod tests {
     use super::*;
 
-    /// `tests/repository/long/arm64.rs` runs this test under QEMU.
+    /// `tests/repository/arm64.rs` runs this test under QEMU.
     #[tokio::test]
     async fn a_program_always_starts_under_a_watchdog() {
         for _ in 0..200 {

@@ -13,7 +13,7 @@ use quorate_test::{
 use rustix::process::Signal;
 
 use super::{member_processes, wait_for};
-use crate::join::{refused, urls};
+use crate::migration::{refused, urls};
 
 const ETCD_ERROR: &str = "flag provided but not defined: -no-such-flag";
 

@@ -4,17 +4,21 @@
 //! lua-resty-etcd.
 
 use std::{
+    fs,
     io::{BufRead, BufReader},
     process::Stdio,
 };
 
 use quorate_plan::version::Minor;
 use quorate_test::{
-    clients::{AUTHENTICATION, start},
+    clients::{AUTHENTICATION, SERVER_ONLY, start},
     etcd::binary,
     guide::Guide,
+    pages::Page,
+    tag,
     up::Up,
 };
+use quorate_util::yaml;
 use serde_json::{Value, json};
 
 use super::gateway::{Gateway, encode};
@@ -80,4 +84,19 @@ fn apisix_works_with_a_password_and_needs_a_new_login_after_a_restart() {
     assert!(status == 401 && body.contains("invalid auth token"), "{status}: {body}");
     gateway.log_in();
     assert_eq!(gateway.succeed("/v3/kv/range", &full_config())["count"], "1");
+}
+
+#[tag(soak, clients)]
+#[test]
+fn signed_tokens_survive_a_restart_with_server_only_tls() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    let key = up.dir().with_file_name("key.pem");
+    fs::write(&key, rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
+    let signed_tokens = Guide(Page::read("docs/guides/users.md")).block("auth-token");
+    let settings: Value = yaml::from_str(&signed_tokens).unwrap();
+    let etcd = settings["spec"]["etcd"]
+        .to_string()
+        .replace("/token/key.pem", key.to_str().unwrap());
+    start(&mut up, &format!("{SERVER_ONLY}, etcd: {etcd}"), &user());
+    assert_eq!(use_and_restart(&up).succeed("/v3/kv/range", &full_config())["count"], "1");
 }

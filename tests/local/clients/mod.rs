@@ -1,7 +1,9 @@
 //! Real clients, with the users and settings that their guides in `docs/clients` show.
 
-pub mod apisix;
-pub mod gateway;
+mod api_server;
+mod apisix;
+mod gateway;
+mod patroni;
 
 use std::time::{Duration, Instant};
 

@@ -2,6 +2,7 @@
 
 mod demo;
 mod etcdctl;
+mod exit_codes;
 mod kubernetes;
 mod live;
 mod namespace_admin;

@@ -1,6 +1,7 @@
 //! Tests the guard with real etcd. The guard starts etcd only on the member's own data, or once on an empty
 //! volume. One test covers the equivalent behavior of `quorate up`.
 
+mod restarts;
 mod trial;
 
 use std::{

@@ -2,7 +2,7 @@
 
 mod restore;
 mod usage;
-pub mod workload;
+mod workload;
 
 use std::{collections::BTreeMap, fs, path::Path};
 

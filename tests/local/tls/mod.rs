@@ -1,7 +1,8 @@
 //! TLS in local mode with real etcd: new clusters, enabling and disabling TLS, certificate renewal, CA
 //! rotation, clock skew, and damaged files.
 
-pub mod authentication;
+mod authentication;
+mod clock;
 mod files;
 mod migration;
 mod renewal;

@@ -13,7 +13,7 @@ const RUN: [&str; 7] = [
     "docs/getting-started/local.md",
     // Run by tests/kubernetes/documentation.rs.
     "docs/getting-started/kubernetes.md",
-    // Run by tests/kubernetes/long/first_hour.rs.
+    // Run by tests/kubernetes/first_hour.rs.
     "docs/getting-started/tour.md",
     // chinese.rs checks that these have the same commands as the pages above.
     "docs/zh-CN/concepts/manual-operation.md",
@@ -26,14 +26,14 @@ const PROCEDURES: [&str; 2] = ["docs/troubleshooting", "docs/runbooks"];
 
 /// The tests that run the emergency procedures.
 const PROCEDURE_TESTS: [&str; 8] = [
-    "tests/kubernetes/long/procedures/alerts.rs",
-    "tests/kubernetes/long/procedures/database.rs",
-    "tests/kubernetes/long/procedures/disasters.rs",
-    "tests/kubernetes/long/procedures/site.rs",
-    "tests/hosts/long/backups/procedures.rs",
-    "tests/hosts/long/monitoring.rs",
-    "tests/local/long/monitoring.rs",
-    "tests/registrator/long/registrator/outages/runbooks.rs",
+    "tests/kubernetes/procedures/alerts.rs",
+    "tests/kubernetes/procedures/database.rs",
+    "tests/kubernetes/procedures/disasters.rs",
+    "tests/kubernetes/procedures/site.rs",
+    "tests/hosts/backups/procedures.rs",
+    "tests/hosts/monitoring.rs",
+    "tests/local/monitoring/prometheus.rs",
+    "tests/registrator/outages/runbooks.rs",
 ];
 
 /// The directories of the guides.
@@ -42,12 +42,12 @@ pub const GUIDES: [&str; 2] = ["docs/guides", "docs/clients"];
 /// The tests that run the guides, besides [`PROCEDURE_TESTS`].
 const GUIDE_TESTS: [&str; 7] = [
     "crates/quorate-test/src/kubernetes/reader.rs",
-    "tests/hosts/long/migration/from_v2.rs",
-    "tests/kubernetes/long/charts/operator_chart.rs",
-    "tests/kubernetes/long/cloud/production.rs",
-    "tests/kubernetes/long/procedures/guides.rs",
-    "tests/registrator/long/registrator/outages/shipped/mod.rs",
-    "tests/registrator/long/registrator/outages/shipped/shell.rs",
+    "tests/hosts/migration/from_v2.rs",
+    "tests/kubernetes/charts/operator_chart/mod.rs",
+    "tests/kubernetes/cloud/production.rs",
+    "tests/kubernetes/procedures/guides.rs",
+    "tests/registrator/outages/shipped/mod.rs",
+    "tests/registrator/outages/shipped/shell.rs",
 ];
 
 /// The registrator's tests select a block by its page and a text, instead of by its section.

@@ -6,7 +6,7 @@
 //!
 //! * All members share one applied member list, whereas real members apply changes individually. A cluster
 //!   version is agreed on instantly.
-//! * Effects are atomic, except for lost responses. `tests/local/long/crashes/crash.rs` covers the real effects.
+//! * Effects are atomic, except for lost responses. `tests/local/crashes/every_step.rs` covers the real effects.
 //! * HashKV is modeled only by its result: a comparison reports a divergence, or is inconclusive if a voter
 //!   does not respond.
 //! * `restore.rs` adds restores and recoveries, without modeling the data itself.

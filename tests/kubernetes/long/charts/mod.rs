@@ -1,7 +1,0 @@
-//! Both charts with the real Helm, and clusters that the real Flux deploys.
-
-mod cluster_chart;
-mod flux;
-mod gitops;
-mod operator_chart;
-mod teams;

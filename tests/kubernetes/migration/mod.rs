@@ -1,0 +1,4 @@
+//! Migration and adoption of clusters that Quorate did not create.
+
+pub mod adoption;
+mod join;

@@ -1,0 +1,61 @@
+//! Loss and corruption of a CA that the operator manages.
+
+use k8s_openapi::api::core::v1::Secret;
+use quorate_test::{
+    keys::assert_no_key_is_exposed,
+    kubernetes::namespace::{TestNamespace, secret},
+    tag,
+};
+
+use super::{eventually, restarts};
+
+#[tag(gate)]
+#[test]
+fn a_lost_or_corrupt_ca_is_reported_and_not_regenerated() {
+    let namespace = TestNamespace::new("quorate-tls-authority");
+    namespace.apply_spec("demo", "size: 3");
+    namespace.wait_ready("demo", 3);
+    let before = restarts(&namespace);
+    let ready = |expected: &str| {
+        let status = namespace.status("demo");
+        status
+            .condition("CertificatesReady")
+            .is_some_and(|item| item.status == expected)
+    };
+    let mut stored = namespace.wait_for(namespace.api::<Secret>().get("demo-peer-ca")).unwrap();
+    namespace.kubectl.must(&["delete", "secret", "demo-peer-ca"], "");
+    eventually("the lost CA is reported", || ready("False"));
+    assert!(secret(&namespace, "demo-peer-ca").is_none(), "the CA must not be regenerated");
+    assert!(namespace.status("demo").is("Available"));
+    (stored.metadata.uid, stored.metadata.resource_version, stored.metadata.managed_fields) =
+        (None, None, None);
+    namespace
+        .wait_for(namespace.api::<Secret>().create(&Default::default(), &stored))
+        .unwrap();
+    eventually("the condition clears after the Secret is restored", || ready("True"));
+
+    let stored = secret(&namespace, "demo-client-ca").unwrap();
+    let authority = format!("{}.crt", stored["issuer"].trim());
+    let write = |text: &str| {
+        let change = serde_json::json!({ "stringData": { (authority.as_str()): text } }).to_string();
+        let patch = ["patch", "secret", "demo-client-ca", "--type=merge", "--patch", &change];
+        namespace.kubectl.must(&patch, "");
+    };
+    write("garbage");
+    eventually("the corrupt CA is reported", || {
+        let status = namespace.status("demo");
+        status.condition("CertificatesReady").is_some_and(|condition| {
+            condition.status == "False" && condition.message.contains("Secret demo-client-ca")
+        })
+    });
+    assert_eq!(
+        secret(&namespace, "demo-client-ca").unwrap()[&authority],
+        "garbage",
+        "the CA must not be regenerated"
+    );
+    assert!(namespace.status("demo").is("Available"));
+    write(&stored[&authority]);
+    eventually("the condition clears after the Secret is fixed", || ready("True"));
+    assert_eq!(restarts(&namespace), before, "no member may be restarted");
+    assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
+}

@@ -1,6 +1,0 @@
-//! Edits of the spec, also those that cannot work.
-
-mod configurations;
-mod options;
-mod resize;
-mod rolling;

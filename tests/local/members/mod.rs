@@ -1,0 +1,10 @@
+//! Members that fail, diverge or cannot be reached.
+
+mod damage;
+pub mod divergence;
+mod explain;
+mod faults;
+mod inactive_peers;
+mod repair;
+mod resize;
+mod scaling;

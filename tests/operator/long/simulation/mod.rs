@@ -1,3 +1,0 @@
-//! Simulations that keep a CPU busy.
-
-mod leader_election;

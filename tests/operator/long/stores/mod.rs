@@ -1,3 +1,0 @@
-//! The health checks for Argo CD.
-
-mod argo_cd;

@@ -1,4 +1,0 @@
-//! Real clients, through changes of the cluster.
-
-pub mod consumers;
-mod real;

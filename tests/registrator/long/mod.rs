@@ -1,4 +1,0 @@
-//! The long tests, by topic. `.config/nextest.toml` selects those of the gate.
-
-mod clients;
-mod registrator;
