@@ -11,7 +11,7 @@ use crate::labels;
 pub struct TaskOptions {
     /// Arguments to add to the command line.
     pub arguments: Vec<String>,
-    /// The etcd cluster ID. It is passed in the environment, which the image of an older operator ignores.
+    /// The etcd cluster ID. It is passed in the environment.
     pub cluster_id: Option<String>,
     /// Whether the task writes to the store.
     pub writes: bool,

@@ -15,7 +15,7 @@ use serde_json::Value;
 
 /// The protocol number in this program's reports.
 const PROTOCOL: u64 = 2;
-/// The oldest protocol whose reports are used.
+/// The oldest protocol whose reports are used. Guards of protocol 1 still run in clusters that the last release took over.
 const OLDEST_PROTOCOL: u64 = 1;
 
 /// The environment variable of the container that holds the [`Assignment`] as JSON.
@@ -258,12 +258,11 @@ impl GuardReport {
         }
     }
 
-    /// Returns the report with its protocol number, and with the field `present` that an operator of protocol 1 requires.
+    /// Returns the report with its protocol number.
     pub fn to_json(&self) -> Value {
         let mut json = serde_json::json!(self);
         if let Value::Object(fields) = &mut json {
             fields.insert("protocol".to_owned(), PROTOCOL.into());
-            fields.insert("present".to_owned(), self.has_data().into());
         }
         json
     }
@@ -463,7 +462,8 @@ mod tests {
         let report = parse(&sent).unwrap();
         assert_eq!(report, GuardReport::new(Phase::Refused, true, DataReport::Absent));
 
-        // An operator of protocol 1 finds all of its fields.
+        // An operator of the last release finds all of its fields.
+        sent.as_object_mut().unwrap().remove("present");
         sent["protocol"] = json!(PROTOCOL);
         assert_eq!(report.to_json(), sent);
     }

@@ -29,11 +29,9 @@ use crate::{
 };
 
 /// The protocol number in this program's reports.
-const PROTOCOL: u32 = 2;
+const PROTOCOL: u64 = 2;
 /// The oldest protocol whose reports are used.
-const OLDEST_PROTOCOL: u32 = 1;
-/// The flags that are true in every report of protocol 1. A peer of that protocol uses a feature only with its flag.
-const FLAGS: [&str; 4] = ["rotates_password", "runs_trials", "tracks_configurations", "tries_stores"];
+const OLDEST_PROTOCOL: u64 = 2;
 
 /// The path of a [`Request`].
 pub(super) const REQUESTS: &str = "/v1";
@@ -60,8 +58,6 @@ pub(super) enum Request {
     /// The other form of a change request. See [`Self::for_change`].
     #[serde(rename = "Amend")]
     ChangeSettings(SettingsChange),
-    /// Returns these fields. A command of protocol 1 checks with it that the agent knows them.
-    EchoFields(Box<Added>),
     /// Asks the leading agent to replace the admin password with this fingerprint. Returns the updated cluster state.
     RotatePassword(String),
     /// Asks the leading agent to replace the CAs with the user's. Returns the updated cluster state.
@@ -82,10 +78,8 @@ pub(super) enum Request {
     TryFirstMember(Box<MemberTemplate>),
     /// Fails if the agent cannot write the backups of the cluster with this name to a store.
     TryStore(String, Box<BackupStore>),
-    /// Creates the snapshot for [`Self::Seed`] from the member's data directory. Returns the revision.
-    Salvage(MemberName),
-    /// Like [`Self::Salvage`], but returns a reading of the data's [`Finding`](quorate_plan::recovery::Finding). Only an
-    /// agent that reports [`Report::reads_for_recovery`] knows this request and the next.
+    /// Creates the snapshot for [`Self::Seed`] from the member's data directory. Returns a reading of the data's
+    /// [`Finding`](quorate_plan::recovery::Finding).
     Examine(MemberName),
     /// Reads the backup store. Returns a [`StoreCheck`](quorate_plan::backups::StoreCheck).
     CheckStore(Box<StoreQuery>),
@@ -98,6 +92,7 @@ pub(super) enum Request {
 pub(super) enum SettingsChange {
     /// [`ChangeRequest::Apply`] with a complete spec.
     Apply { spec: Box<EtcdClusterSpec>, hosts: Vec<HostEntry>, added: Box<Added> },
+    /// Release 782ad6a sends drains, settings and logins in this form.
     #[serde(untagged)]
     Other(ChangeRequest),
 }
@@ -115,6 +110,8 @@ impl From<SettingsChange> for ChangeRequest {
 }
 
 /// Completes the spec in a [`Request::Change`] with the [`Added`] fields of the `accepted` spec.
+///
+/// Only an outdated command sends such a spec. Agents cannot recognize that command, and it must not reset the fields.
 pub(super) fn complete_change(mut change: ChangeRequest, accepted: &EtcdClusterSpec) -> ChangeRequest {
     if let ChangeRequest::Apply(Some(spec), _) = &mut change {
         Added::split_off(&mut accepted.clone()).merge_into(spec);
@@ -168,17 +165,13 @@ pub(super) struct SeedOrder {
 }
 
 impl Request {
-    /// Wraps a change request in the only form in which an agent of protocol 1 accepts it.
+    /// Wraps a change request. A spec travels with its [`Added`] fields.
     pub(super) fn for_change(change: ChangeRequest) -> Self {
         match change {
             ChangeRequest::Apply(Some(mut spec), hosts) => {
                 let added = Box::new(Added::split_off(&mut spec));
                 Self::ChangeSettings(SettingsChange::Apply { spec, hosts, added })
             }
-            ChangeRequest::Drain(_)
-            | ChangeRequest::Undrain(_)
-            | ChangeRequest::Settings { .. }
-            | ChangeRequest::Logins(_) => Self::ChangeSettings(SettingsChange::Other(change)),
             _ => Self::Change(change),
         }
     }
@@ -194,7 +187,6 @@ impl Request {
             Self::Report | Self::View | Self::Order(.., Order::Follow) => SLOW_PEER_TIMEOUT,
             // These also wait for a disk, a process or another host.
             Self::Flags(_)
-            | Self::EchoFields(_)
             | Self::Log(_)
             | Self::Listen(_)
             | Self::Dial(_)
@@ -213,9 +205,7 @@ impl Request {
             Self::TryStore(..) => Duration::from_secs(60),
             Self::CheckStore(_) => StoreQuery::TIMEOUT + SLOW_PEER_TIMEOUT,
             // These copy the whole database, or wait for etcd to start. TCP detects a host that fails in the meantime.
-            Self::Salvage(_) | Self::Examine(_) | Self::Seed(_) | Self::TryFirstMember(_) => {
-                Duration::from_secs(3600)
-            }
+            Self::Examine(_) | Self::Seed(_) | Self::TryFirstMember(_) => Duration::from_secs(3600),
         }
     }
 }
@@ -269,11 +259,7 @@ pub(super) struct Report {
     /// Why the host's certificates cannot be read or renewed.
     pub certificate_faults: Sides<Option<String>>,
     /// In the response to [`Order::Try`], whether the trial was [skipped](quorate_plan::TrialError::Skipped).
-    #[serde(default)]
     pub has_skipped_trial: bool,
-    /// Whether the agent knows [`Request::Examine`] and [`Request::CheckStore`].
-    #[serde(default)]
-    pub reads_for_recovery: bool,
     /// The generation of the agent's spec, if no leader has committed that spec.
     pub uncommitted_generation: Option<i64>,
     /// Whether `quorate down` keeps the member stopped.
@@ -285,32 +271,24 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// Returns the report with its protocol number and the [`FLAGS`].
+    /// Returns the report with its protocol number.
     pub(crate) fn to_json(&self) -> serde_json::Result<Value> {
         let mut json = serde_json::to_value(self)?;
         if let Value::Object(fields) = &mut json {
             fields.insert("protocol".to_owned(), PROTOCOL.into());
-            fields.extend(FLAGS.map(|flag| (flag.to_owned(), true.into())));
+            // Without this field, a recovery by release 782ad6a sends a request that no longer exists.
+            fields.insert("reads_for_recovery".to_owned(), true.into());
         }
         Ok(json)
     }
 
     /// Parses a report. Returns `None` if the agent is too old, because what it omits would pass for a finding.
     pub(crate) fn from_json(json: Value) -> serde_json::Result<Option<Self>> {
-        if protocol_of(&json) < OLDEST_PROTOCOL.into() {
+        let protocol = json.get("protocol").and_then(Value::as_u64).unwrap_or_default();
+        if protocol < OLDEST_PROTOCOL {
             return Ok(None);
         }
         serde_json::from_value(json).map(Some)
-    }
-}
-
-/// Returns the protocol of a report. A report of protocol 1 has no number, and is recognized by its flags.
-fn protocol_of(report: &Value) -> u64 {
-    let has_all_flags = FLAGS.iter().all(|flag| report.get(flag) == Some(&Value::Bool(true)));
-    match report.get("protocol").and_then(Value::as_u64) {
-        Some(number) => number,
-        None if has_all_flags => 1,
-        None => 0,
     }
 }
 

@@ -31,13 +31,12 @@ fn host(spec: &str, agent: &str) -> HostEntry {
     HostEntry { spec: spec.parse().unwrap(), agent: AgentId(agent.into()), leaving: false }
 }
 
-/// Returns the report of an agent without a member, as protocol 1 has it.
+/// Returns the report of an agent without a member, with the fields that release 782ad6a needs.
 fn report_json(agent: &str) -> serde_json::Value {
     json!({
         "agent": agent, "now": Timestamp::now(), "versions": [], "leaves": { "peer": [], "client": [] }, "snapshots": [],
         "network": Network::default(), "failures": [], "certificate_faults": { "peer": null, "client": null },
-        "is_down": false, "instance": "i",
-        "rotates_password": true, "runs_trials": true, "tracks_configurations": true, "tries_stores": true,
+        "is_down": false, "instance": "i", "has_skipped_trial": false, "reads_for_recovery": true, "protocol": 2,
     })
 }
 

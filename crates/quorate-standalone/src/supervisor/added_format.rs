@@ -1,6 +1,6 @@
 //! The `added` object, in which `record.yaml`, the hosts' state and requests hold five fields of the spec.
 //!
-//! Agents of protocol 1 read these fields only from there, and drop them from a spec. The fields are therefore split off
+//! Release 782ad6a reads these fields only from there, and resets those that it does not find. They are therefore split off
 //! when a spec is written, and merged back when it is read. No further field belongs here.
 
 use std::mem::take;

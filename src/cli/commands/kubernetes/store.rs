@@ -174,30 +174,14 @@ impl PodCommand<'_> {
 
         let finished = self.run(Format::Json).await?;
         let (output, _) = split(&finished.log);
-        if let Ok(value) = serde_json::from_str(&output) {
-            return finished.report(self.task, &tables(&value, layout));
+        match serde_json::from_str(&output) {
+            Ok(value) => finished.report(self.task, &tables(&value, layout)),
+            Err(_) => finished.report(self.task, &output),
         }
-        if output.is_empty() && finished.code != USAGE_ERROR {
-            return finished.report(self.task, "");
-        }
-
-        // The operator's image is of another version, and prints no JSON or different JSON.
-        self.relay(format).await
     }
 
     async fn relay(&self, format: Format) -> Result<(), CommandError> {
         let finished = self.run(format).await?;
-        if finished.code == USAGE_ERROR {
-            let feature = if format == Format::Json {
-                "-o json"
-            } else {
-                "this command"
-            };
-            return Err(CommandError::failed(format!(
-                "the operator's image is too old for {feature}; upgrade the operator"
-            )));
-        }
-
         let (output, _) = split(&finished.log);
         finished.report(self.task, &output)
     }
@@ -234,6 +218,12 @@ impl PodCommand<'_> {
         pod.delete(&exit::warn).await;
 
         let (log, (code, message)) = result?;
+        if code == USAGE_ERROR {
+            return Err(CommandError::failed(
+                "the operator's image is too old for this command; upgrade the operator",
+            ));
+        }
+
         Ok(FinishedPod { log, code, message, printed: printed.into_inner() })
     }
 }

@@ -17,7 +17,7 @@ use quorate_plan::{
     Admission, ClusterState, DriftCause, Member, MemberConfig, MemberName, Peer, Side, Transport, World,
     quorum,
     reading::Reading,
-    recovery::{Finding, Position},
+    recovery::Finding,
     restore::{self, Losses, Refusal},
     security,
     seed::Seed,
@@ -191,13 +191,10 @@ impl Admin {
     }
 
     async fn request_finding(&self, host: &HostEntry, member: &MemberName) -> Result<Reading<Finding>> {
-        let (report, _) = self.agents.request_report(host, &Request::Report).await?;
-        if report.reads_for_recovery {
-            return self.agents.request(&host.spec, &Request::Examine(member.clone())).await;
-        }
+        // A dead host, or another agent at its address, must fail here: the examination has an hour, and stops a member.
+        self.agents.request_report(host, &Request::Report).await?;
 
-        let revision = self.agents.request(&host.spec, &Request::Salvage(member.clone())).await?;
-        Ok(Reading::Current(Finding::Usable(Position { revision: Some(revision), raft_index: None })))
+        self.agents.request(&host.spec, &Request::Examine(member.clone())).await
     }
 
     /// Clears an earlier `quorate down` on the hosts that respond. The others do not have the new data either.

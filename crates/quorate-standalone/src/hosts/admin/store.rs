@@ -45,7 +45,7 @@ impl Admin {
 
         let mut requests = Vec::new();
         for (host, response) in state.hosts.iter().zip(&reports) {
-            if matches!(response, Ok((report, _)) if report.reads_for_recovery) {
+            if response.is_ok() {
                 requests.push(self.query_on_host(host, query));
             }
         }

@@ -53,7 +53,6 @@ impl Agent {
             Request::ReplaceCas(cas) => {
                 to_value(leading.ok_or(HostsError::NotLeading)?.replace_cas(&cas).await?)
             }
-            Request::EchoFields(added) => to_value(added),
             Request::Flags(name) => to_value(self.members.flags(self.check_own_member(&name)?)?),
             Request::Log(log) => {
                 let name = self
@@ -71,7 +70,6 @@ impl Agent {
             Request::Wipe => to_value(self.wipe().await?),
             Request::TryFirstMember(template) => to_value(self.try_first_member(&template).await?),
             Request::TryStore(name, store) => to_value(Box::pin(self.try_store(&name, &store)).await?),
-            Request::Salvage(name) => to_value(self.salvage(&name).await?),
             Request::Examine(name) => to_value(Box::pin(self.examine(&name)).await?),
             Request::CheckStore(query) => to_value(query.run().await),
             Request::Seed(order) => to_value(self.seed(&order).await?),

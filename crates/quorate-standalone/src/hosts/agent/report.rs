@@ -54,7 +54,6 @@ impl Agent {
             database_revision: None,
             certificate_faults: Sides { peer: peer.defect, client: client.defect },
             has_skipped_trial: false,
-            reads_for_recovery: true,
             uncommitted_generation: self
                 .replica()
                 .filter(|replica| replica.state.extras.uncommitted.edited_from.is_some())

@@ -54,14 +54,8 @@ impl Agent {
         result
     }
 
-    /// Creates the snapshot from the member's data directory, and returns its revision. The member is stopped
-    /// during the operation.
-    pub(super) async fn salvage(&self, name: &MemberName) -> Result<i64> {
-        let _working = self.working.lock().await;
-        self.take_snapshot(name).await
-    }
-
-    /// Like [`Self::salvage`], and describes the data.
+    /// Creates the snapshot from the member's data directory, and describes the data. The member is stopped during the
+    /// operation.
     pub(super) async fn examine(&self, name: &MemberName) -> Result<Reading<Finding>> {
         let _working = self.working.lock().await;
         let (dir, file) = self.members.member(self.check_own_member(name)?)?;

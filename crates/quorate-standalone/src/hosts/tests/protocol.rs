@@ -1,4 +1,4 @@
-//! What agents and commands of another protocol send and expect.
+//! What agents and commands of another release send and expect.
 
 use quorate_plan::Contents;
 
@@ -9,7 +9,7 @@ use crate::hosts::{
 };
 
 #[test]
-fn a_report_has_every_field_of_protocol_1() {
+fn a_report_has_every_field_that_the_last_release_needs() {
     let sent = report("a").to_json().unwrap();
     for (name, value) in report_json("a").as_object().unwrap() {
         assert!(name == "now" || sent[name] == *value, "{name}");
@@ -24,7 +24,7 @@ fn an_agent_that_is_too_old_never_means_that_data_is_absent() {
     let reports = [0, 1, 2].map(|index| {
         let HostEntry { spec, agent, .. } = &state.hosts[index];
         let mut json = report_json(&agent.0);
-        json.as_object_mut().unwrap().remove("tries_stores");
+        json.as_object_mut().unwrap().remove("protocol");
         parse_report(spec, json).map(|report| (report, SignedDuration::ZERO))
     });
     assert!(matches!(reports[0], Err(CallError::TooOld { .. })));
@@ -67,9 +67,8 @@ fn a_spec_without_the_added_fields_keeps_their_values() {
 }
 
 #[test]
-fn a_drain_is_sent_as_an_amendment() {
-    let sent = json!(Request::for_change(ChangeRequest::Drain("a".into())));
-    assert_eq!(sent, json!({ "Amend": { "Drain": "a" } }));
+fn a_drain_is_accepted_as_the_last_release_sends_it() {
+    let sent = json!({ "Amend": { "Drain": "a" } });
 
     let Request::ChangeSettings(received) = serde_json::from_value(sent).unwrap() else {
         panic!("not an amendment");
