@@ -37,7 +37,7 @@ fn assert_restored_after_a_loss(up: &Up, store: &Path) {
     assert_eq!(restored(up, store.to_str().unwrap(), "latest").0, before);
 }
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn a_downgrade_is_followed_by_a_backup() {
     let (store, older) = (tempfile::tempdir().unwrap(), binary(Minor::V3_5));
@@ -63,7 +63,7 @@ fn a_downgrade_is_followed_by_a_backup() {
     assert_restored_after_a_loss(&up, store.path());
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_choice_needs_no_restore_and_holds_against_a_copy_that_keeps_writing() {
     let store = tempfile::tempdir().unwrap();
@@ -89,7 +89,7 @@ fn a_choice_needs_no_restore_and_holds_against_a_copy_that_keeps_writing() {
     assert_restored_after_a_loss(&up, store.path());
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_restore_of_the_own_timeline_with_supersede_is_a_choice() {
     let store = tempfile::tempdir().unwrap();
@@ -104,7 +104,7 @@ fn a_restore_of_the_own_timeline_with_supersede_is_a_choice() {
     assert_restored_after_a_loss(&up, store.path());
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_second_try_in_a_drill_is_a_drill() {
     let store = tempfile::tempdir().unwrap();

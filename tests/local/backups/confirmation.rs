@@ -12,7 +12,7 @@ use super::{listed, restored, with_client};
 use crate::members::divergence::{start, tamper};
 
 /// Only etcd 3.5 starts with such damage.
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_corrupt_member_is_passed_over() {
     let mut up = start(Minor::V3_5);

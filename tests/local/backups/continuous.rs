@@ -107,7 +107,8 @@ fn now(up: &Up) -> (Vec<contents::Key>, i64) {
     (all.kvs().iter().map(Into::into).collect(), all.header().unwrap().revision())
 }
 
-fn point_in_time_recovery(minor: Minor) {
+quorate_test::test_versions!(a_point_in_time_is_restored: #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7);
+fn a_point_in_time_is_restored(minor: Minor) {
     let store = tempfile::tempdir().unwrap();
     let (up, url) = (recorded(minor, store.path()), store.path().display().to_string());
     let early = with_client(&up, write);
@@ -149,22 +150,6 @@ fn point_in_time_recovery(minor: Minor) {
 }
 
 #[tag(soak)]
-#[test]
-fn etcd_3_5_is_restored_to_a_point_in_time() {
-    point_in_time_recovery(Minor::V3_5);
-}
-
-#[test]
-fn etcd_3_6_is_restored_to_a_point_in_time() {
-    point_in_time_recovery(Minor::V3_6);
-}
-
-#[tag(soak)]
-#[test]
-fn etcd_3_7_is_restored_to_a_point_in_time() {
-    point_in_time_recovery(Minor::V3_7);
-}
-
 #[test]
 fn a_change_of_users_makes_a_backup_due() {
     let store = tempfile::tempdir().unwrap();

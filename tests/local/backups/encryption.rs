@@ -32,7 +32,7 @@ use super::{
 use crate::bad_input::wait_for;
 
 /// Returns the files below `dir` that contain `text`.
-pub fn containing(dir: &Path, text: &str) -> Vec<PathBuf> {
+fn containing(dir: &Path, text: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let found = entries.flat_map(|path| {
         if path.is_dir() {
@@ -46,36 +46,22 @@ pub fn containing(dir: &Path, text: &str) -> Vec<PathBuf> {
 }
 
 /// Returns the spec field for continuous backup to a directory, with more fields.
-pub fn policy(store: &Path, more: &str) -> String {
+fn policy(store: &Path, more: &str) -> String {
     format!(
         "backup: {{store: {{url: '{}'}}, schedule: 0 0 29 2 *, continuous: true, {more}}}",
         store.display()
     )
 }
 
-pub fn write(up: &Up, key: &str, value: &str) -> i64 {
+fn write(up: &Up, key: &str, value: &str) -> i64 {
     with_client(up, async |client| client.put(key, value, None).await.unwrap().header().unwrap().revision())
 }
 
-#[tag(soak, go_tools)]
-#[test]
-fn clients_still_connect_after_a_total_loss_of_etcd_3_5() {
-    total_loss(Minor::V3_5);
-}
-
-#[tag(go_tools)]
-#[test]
-fn clients_still_connect_after_a_total_loss_of_etcd_3_6() {
-    total_loss(Minor::V3_6);
-}
-
-#[tag(soak, go_tools)]
-#[test]
-fn clients_still_connect_after_a_total_loss_of_etcd_3_7() {
-    total_loss(Minor::V3_7);
-}
-
-fn total_loss(minor: Minor) {
+quorate_test::test_versions!(
+    clients_still_connect_after_a_total_loss:
+    #[tag(soak, go_tools)] V3_5, #[tag(gate, go_tools)] V3_6, #[tag(soak, go_tools)] V3_7
+);
+fn clients_still_connect_after_a_total_loss(minor: Minor) {
     let dir = tempfile::tempdir().unwrap();
     let (key, store) = (Key::generate(&dir.path().join("key"), &["-pq"]), dir.path().join("store"));
     let (url, mut up) = (store.to_str().unwrap(), Up::prepare(&binary(minor), 3));
@@ -175,7 +161,7 @@ fn restored(up: &Up, from: &str, flags: &[&str]) -> Vec<contents::Key> {
     with_client(&new, contents::all)
 }
 
-#[tag(gate)]
+#[tag(soak, go_tools)]
 #[test]
 fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     let dir = tempfile::tempdir().unwrap();

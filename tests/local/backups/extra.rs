@@ -47,7 +47,7 @@ fn wait_for_backup(up: &Up, revision: i64) {
     wait_until("the backup has finished", || newest().is_some_and(|backup| backup.revision == revision));
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn a_long_change_log_gets_an_extra_backup_but_a_revision_bump_does_not() {
     let (dir, address) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", free_port()));
@@ -99,7 +99,7 @@ fn a_long_change_log_gets_an_extra_backup_but_a_revision_bump_does_not() {
     assert_eq!(backups(store)[3..], [(bumped, false)]);
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn an_extra_backup_expires_unless_it_is_kept_or_follows_a_gap() {
     let dir = tempfile::tempdir().unwrap();

@@ -8,11 +8,13 @@ use quorate_test::{
     etcd::{binary, wait_until},
     guard::{Guard, admission},
     in_process::runtime,
+    tag,
     up::Up,
 };
 
 use super::fill;
 
+#[tag(soak)]
 #[test]
 fn a_member_bootstraps_from_a_backup() {
     let up = Up::start(&binary(Minor::V3_6), 3);

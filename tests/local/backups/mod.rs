@@ -29,7 +29,6 @@ use quorate_test::{
     etcd::binary,
     in_process::runtime,
     output::{assert_contains_all, assert_exit_code, succeeds},
-    tag,
     up::Up,
 };
 
@@ -138,7 +137,8 @@ fn reports_are_available_as_json(up: &Up, url: &str) {
     assert!(part["result"] == "ok" && part["time"] == taken["time"], "{verified}");
 }
 
-fn back_up_and_restore(minor: Minor) {
+quorate_test::test_versions!(the_data_is_restored: #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7);
+fn the_data_is_restored(minor: Minor) {
     let mut up = Up::prepare(&binary(minor), 3);
     up.write_manifest(&format!(
         "{{size: 3, version: {}, maintenance: {{makeSpace: Never}}}}",
@@ -201,19 +201,14 @@ fn back_up_and_restore(minor: Minor) {
     assert_eq!(up.status().ready_members, 3, "the cluster was not disturbed");
 }
 
-#[tag(soak)]
+/// Each case has a store of its own.
 #[test]
-fn the_data_of_etcd_3_5_is_restored() {
-    back_up_and_restore(Minor::V3_5);
-}
+fn retention_and_strict_buckets() {
+    let mut up = Up::start(&binary(Minor::V3_6), 3);
+    up.wait_ready(3);
+    with_client(&up, fill);
 
-#[test]
-fn the_data_of_etcd_3_6_is_restored() {
-    back_up_and_restore(Minor::V3_6);
-}
-
-#[tag(soak)]
-#[test]
-fn the_data_of_etcd_3_7_is_restored() {
-    back_up_and_restore(Minor::V3_7);
+    retention::a_verified_backup_deletes_expired_backups_of_its_cluster(&up);
+    stores::strict::a_bucket_with_object_lock_names_the_setting_that_it_needs(&mut up);
+    stores::strict::a_restrictive_bucket_keeps_verified_backups(&mut up);
 }

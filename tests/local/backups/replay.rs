@@ -26,19 +26,23 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::bad_input::Mounted;
 
-pub fn lease_ids(etcd: &Etcd) -> Vec<i64> {
+const MIB: usize = 1 << 20;
+
+fn lease_ids(etcd: &Etcd) -> Vec<i64> {
     let mut ids = runtime().block_on(client(etcd).lease_ids()).unwrap();
     ids.sort_unstable();
     ids
 }
 
-pub fn ttl(etcd: &Etcd, id: i64) -> Option<i64> {
+fn ttl(etcd: &Etcd, id: i64) -> Option<i64> {
     runtime().block_on(client(etcd).lease_time(id)).unwrap()
 }
 
-quorate_test::test_versions!(no_lease_expires_in_a_suspended_replay: #[tag(soak)] V3_5, #[tag(soak)] V3_7);
-
-pub fn no_lease_expires_in_a_suspended_replay(minor: Minor) {
+quorate_test::test_versions!(
+    no_lease_expires_in_a_suspended_replay:
+    #[tag(soak)] V3_5, #[tag(gate)] V3_6, #[tag(soak)] V3_7
+);
+fn no_lease_expires_in_a_suspended_replay(minor: Minor) {
     // Lease 3 loses its key in the log, and lease 4 never has one.
     let leases = [(2, 4_002), (3, 4_003), (4, 4_004), (1, 5)];
     let mut history = History::begin(minor, &leases, vec![put("short", 1), put("long", 2), put("moved", 3)]);
@@ -73,8 +77,10 @@ pub fn no_lease_expires_in_a_suspended_replay(minor: Minor) {
 }
 
 /// Returns a history whose revisions depend on their order. Some segments have so few keys that states recur.
-pub fn mixed_history(minor: Minor, segments: usize) -> History {
-    let (mut history, mut rng) = (History::begin(minor, &[], vec![put("first", 0)]), Rng::with_seed(7));
+fn mixed_history(minor: Minor, segments: usize) -> History {
+    let mut history = History::begin(minor, &[], vec![put("first", 0)]);
+    let mut rng = Rng::with_seed(quorate_test::seed());
+
     for keys in [1, 3, 20, 100_000].into_iter().cycle().take(segments) {
         let mut existing: BTreeSet<_> = history.keys.keys().cloned().collect();
         let revision = |number: u8| {
@@ -100,7 +106,7 @@ pub fn mixed_history(minor: Minor, segments: usize) -> History {
 
 quorate_test::test_versions!(
     concurrent_requests_reproduce_every_version_and_revision:
-    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+    #[tag(soak, seeded)] V3_5, #[tag(seeded)] V3_6, #[tag(soak, seeded)] V3_7
 );
 fn concurrent_requests_reproduce_every_version_and_revision(minor: Minor) {
     let history = mixed_history(minor, 12);
@@ -115,7 +121,7 @@ fn a_log_that_does_not_fit_the_backup_is_refused() {
     assert_contains_all(&error.to_string(), &["was applied as revision"]);
 }
 
-#[tag(root)]
+#[tag(soak, root)]
 #[test]
 fn a_replay_that_would_fill_the_disk_is_refused() {
     let mut history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);
@@ -172,6 +178,7 @@ fn a_killed_restore_leaves_no_etcd() {
     wait_until("the temporary etcd exits", || processes_below(&up.dir()).is_empty());
 }
 
+#[tag(soak)]
 #[test]
 fn up_and_down_delete_the_files_of_a_killed_restore() {
     let mut up = killed_restore();
@@ -185,11 +192,7 @@ fn up_and_down_delete_the_files_of_a_killed_restore() {
     assert!(!stale.exists(), "after down");
 }
 
-quorate_test::test_versions!(no_lease_expires_in_a_suspended_replay: #[tag(gate)] V3_6);
-
-const MIB: usize = 1 << 20;
-
-#[tag(soak, object_store)]
+#[tag(soak, seeded)]
 #[test]
 fn requests_that_time_out_in_a_stalled_etcd_are_applied_once() {
     let (history, once) = (mixed_history(Minor::V3_6, 40), Once::new());
@@ -219,7 +222,7 @@ fn requests_that_time_out_in_a_stalled_etcd_are_applied_once() {
     });
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn a_hundred_thousand_short_leases_are_forgotten() {
     let mut history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);
@@ -258,7 +261,7 @@ fn a_hundred_thousand_short_leases_are_forgotten() {
     assert_eq!(lease_ids(&etcd), [0; 0]);
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn ten_times_the_quota_is_replayed_into_a_small_database() {
     const QUOTA: usize = 32 * MIB;

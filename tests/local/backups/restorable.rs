@@ -1,6 +1,6 @@
 //! The status shows what can be restored, and a restore never substitutes other data silently.
 
-use std::{fs, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 use jiff::Timestamp;
 use quorate_plan::{status::ClusterStatus, version::Minor};
@@ -19,85 +19,102 @@ use super::{
 };
 use crate::bad_input::wait_for;
 
-pub fn restorable_until(status: &ClusterStatus) -> Option<i64> {
+fn restorable_until(status: &ClusterStatus) -> Option<i64> {
     Some(status.backup.as_ref()?.restorable.as_ref()?.until_revision)
 }
 
+#[tag(gate)]
 #[test]
-fn the_change_log_is_flushed_before_the_members_stop() {
+fn the_change_log_is_complete_and_stands_in_for_a_damaged_backup() {
     let store = tempfile::tempdir().unwrap();
-    let up = recorded(Minor::V3_6, store.path());
-    let recorded = || log(store.path()).iter().map(|segment| segment.last).max();
+    let mut up = recorded(Minor::V3_6, store.path());
+    the_change_log_is_flushed_before_a_pause_and_a_sleep(&up, store.path());
+    up.wait_ready(3);
+
+    up.succeed(&["backup"]);
+    let revision = put(&up, "before the shutdown");
+    let before = with_client(&up, contents::all);
+    the_change_log_is_flushed_before_a_shutdown(&mut up, store.path(), revision);
+
+    a_damaged_backup_is_skipped_only_if_the_change_log_covers_it(&up, store.path(), &before);
+}
+
+fn last_recorded(store: &Path) -> Option<i64> {
+    log(store).iter().map(|segment| segment.last).max()
+}
+
+/// Leaves the cluster running and recording.
+fn the_change_log_is_flushed_before_a_pause_and_a_sleep(up: &Up, store: &Path) {
     let reason = |value| {
-        wait_for(&up, "Recording", value, &[])
+        wait_for(up, "Recording", value, &[])
             .condition("Recording")
             .unwrap()
             .reason
             .clone()
     };
 
-    let revision = put(&up, "before the pause");
-    with(&up, &format!("{}, paused: true", policy(store.path())));
-    assert_eq!((&*reason("False"), recorded()), ("SpecPaused", Some(revision)));
-    with(&up, &policy(store.path()));
+    let revision = put(up, "before the pause");
+    with(up, &format!("{}, paused: true", policy(store)));
+    assert_eq!((&*reason("False"), last_recorded(store)), ("SpecPaused", Some(revision)));
+    with(up, &policy(store));
     reason("True");
 
-    let revision = put(&up, "before the sleep");
-    with(&up, &format!("{}, asleep: true", policy(store.path())));
-    wait_for(&up, "Recording", "False", &["the cluster is asleep"]);
-    assert_eq!((&*reason("False"), recorded()), ("Asleep", Some(revision)));
+    let revision = put(up, "before the sleep");
+    with(up, &format!("{}, asleep: true", policy(store)));
+    wait_for(up, "Recording", "False", &["the cluster is asleep"]);
+    assert_eq!((&*reason("False"), last_recorded(store)), ("Asleep", Some(revision)));
     up.wait("the status has the range", HANG_TIMEOUT, |status| restorable_until(status) == Some(revision));
     assert_contains_all(&up.succeed(&["status"]), &["RESTORABLE FROM", &format!("1-{revision}")]);
-    with(&up, &policy(store.path()));
+    with(up, &policy(store));
     reason("True");
-
-    let revision = put(&up, "before the shutdown");
-    let (time, logged) = (Timestamp::now(), up.log().len());
-    up.succeed(&["down"]);
-    assert_eq!(recorded(), Some(revision));
-    assert!(
-        marks(store.path())
-            .iter()
-            .any(|mark| mark.revision == revision && mark.time > time)
-    );
-    assert!(!up.log()[logged..].contains("WARN"), "{}", up.log());
 }
 
-#[test]
-fn a_damaged_backup_is_skipped_only_if_the_change_log_covers_it() {
-    let store = tempfile::tempdir().unwrap();
-    let (mut up, url) = (recorded(Minor::V3_6, store.path()), store.path().display().to_string());
-    put(&up, "first");
-    up.succeed(&["backup"]);
-    put(&up, "second");
-    let before = with_client(&up, contents::all);
-    assert_eq!(up.interrupt(), Some(0));
-    let (newest, _) = manifests(store.path()).pop().unwrap();
+/// `revision` has just been written.
+fn the_change_log_is_flushed_before_a_shutdown(up: &mut Up, store: &Path, revision: i64) {
+    let time = Timestamp::now();
+    let logged = up.log().len();
+    up.succeed(&["down"]);
+
+    assert_eq!(last_recorded(store), Some(revision));
+    assert!(marks(store).iter().any(|mark| mark.revision == revision && mark.time > time));
+    assert!(!up.log()[logged..].contains("WARN"), "{}", up.log());
+    up.join();
+}
+
+/// The cluster is stopped, and only the change log has its last write. Deletes the change log.
+fn a_damaged_backup_is_skipped_only_if_the_change_log_covers_it(
+    up: &Up,
+    store: &Path,
+    before: &[contents::Key],
+) {
+    let url = store.to_str().unwrap();
+    let (newest, _) = manifests(store).pop().unwrap();
     let bytes = fs::read(newest.snapshot()).unwrap();
 
     fs::write(newest.snapshot(), &bytes[..100]).unwrap();
     assert_contains_all(&up.succeed(&["backup", "list"]), &["DAMAGED"]);
     assert_contains_all(
-        &assert_exit_code(&restore(&up, &url, &[]), 3),
+        &assert_exit_code(&restore(up, url, &[]), 3),
         &["will be REPLACED", "because it is damaged"],
     );
     // This damage shows only once the snapshot has been downloaded.
     let mut flipped = bytes;
     flipped[5000] ^= 1;
     fs::write(newest.snapshot(), flipped).unwrap();
-    let (found, output) = restored(&up, &url, "latest");
+    let (found, output) = restored(up, url, "latest");
     assert_eq!(found, before);
     assert_contains_all(&output, &["because it is damaged", "plus the change log"]);
 
     fs::remove_dir_all(format!("{}/log", newest.timeline_dir())).unwrap();
     let new = Up::prepare(&up.binary, 3);
     assert_contains_all(
-        &assert_exit_code(&restore(&new, &url, &[]), 1),
+        &assert_exit_code(&restore(&new, url, &[]), 1),
         &["snapshot.db is damaged", "--nearest"],
     );
-    assert_contains_all(&succeeds(&restore(&new, &url, &["--nearest"])), &["nearest earlier point"]);
+    assert_contains_all(&succeeds(&restore(&new, url, &["--nearest"])), &["nearest earlier point"]);
 }
 
+#[tag(soak)]
 #[test]
 fn a_point_between_backups_and_a_later_etcd_version_are_refused() {
     let up = Up::start(&binary(Minor::V3_7), 3);
@@ -143,7 +160,8 @@ fn a_point_between_backups_and_a_later_etcd_version_are_refused() {
     );
 }
 
-#[tag(gate)]
+/// The store is healthy between two faults, because Quorate takes a new backup after two failed checks in a row.
+#[tag(soak)]
 #[test]
 fn a_damaged_segment_shows_in_the_status() {
     let store = tempfile::tempdir().unwrap();
@@ -170,7 +188,8 @@ fn a_damaged_segment_shows_in_the_status() {
     repair();
 }
 
-#[tag(gate)]
+/// The store is healthy between two faults, because Quorate takes a new backup after two failed checks in a row.
+#[tag(soak)]
 #[test]
 fn a_backup_in_another_store_does_not_count() {
     let dir = tempfile::tempdir().unwrap();
@@ -191,7 +210,7 @@ fn a_backup_in_another_store_does_not_count() {
     wait_for(&up, "BackedUp", "False", &["is missing from the backup store"]);
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn a_store_that_loses_data_is_noticed() {
     let dir = tempfile::tempdir().unwrap();
@@ -224,7 +243,7 @@ fn a_store_that_loses_data_is_noticed() {
     wait_for(&up, "BackedUp", "True", &[]);
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn a_time_at_which_the_recorder_was_suspended_is_refused() {
     let store = tempfile::tempdir().unwrap();
@@ -243,7 +262,7 @@ fn a_time_at_which_the_recorder_was_suspended_is_refused() {
     );
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn recover_advises_a_restore_when_the_change_log_is_ahead_of_the_survivor() {
     let store = tempfile::tempdir().unwrap();

@@ -3,9 +3,7 @@
 use std::{fs, path::Path};
 
 use quorate_backup::{format::layout::BackupLocation, log::SegmentName};
-use quorate_plan::version::Minor;
 use quorate_test::{
-    etcd::binary,
     output::{assert_contains_all, assert_exit_code},
     up::Up,
 };
@@ -28,11 +26,8 @@ pub fn backdated_copy(location: &BackupLocation, day: u8) -> BackupLocation {
     BackupLocation::from_dir(&dir).unwrap()
 }
 
-#[test]
-fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
-    let up = Up::start(&binary(Minor::V3_6), 3);
-    up.wait_ready(3);
-    let revision = put(&up, "key");
+pub fn a_verified_backup_deletes_expired_backups_of_its_cluster(up: &Up) {
+    let revision = put(up, "key");
     let store = tempfile::tempdir().unwrap();
     let url = store.path().to_str().unwrap();
     let present = |path: &String| Path::new(path).exists();
@@ -60,11 +55,11 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
     assert_exit_code(&hold("keep", "2019-01-01T00:00:00Z", &[]), 4);
     assert_exit_code(&hold("keep", &old.dir, &["--reason", "before\nthe upgrade"]), 0);
     assert_contains_all(&back_up(), &["retention 0 older than 14d deleted"]);
-    assert_eq!(listed(&up, own, "retention"), [r#"kept: "before\nthe upgrade""#, "within 14d", "newest"]);
+    assert_eq!(listed(up, own, "retention"), [r#"kept: "before\nthe upgrade""#, "within 14d", "newest"]);
     for _ in 0..2 {
         assert_exit_code(&hold("release", &old.time.to_string(), &[]), 0);
     }
-    assert_eq!(listed(&up, own, "retention")[0], "expired");
+    assert_eq!(listed(up, own, "retention")[0], "expired");
     assert_contains_all(&back_up(), &["verified  yes", "retention 1 older than 14d deleted"]);
     assert!(!present(&old.dir) && others.iter().all(present) && present(&young.manifest()));
 
@@ -72,7 +67,7 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
     let (verified, _) = manifests(store.path()).pop().unwrap();
     let backups = [backdated_copy(&verified, 1), backdated_copy(&verified, 2), backdated_copy(&young, 3)]
         .map(|location| location.manifest());
-    put(&up, "later");
+    put(up, "later");
     fs::create_dir(SegmentName::dir(old.timeline_dir())).unwrap();
     let log = [revision, revision + 1].map(|last| {
         SegmentName { timeline_dir: old.timeline_dir().into(), first: last, last, time: old.time }.key()

@@ -9,7 +9,7 @@ use quorate_test::{etcd::binary, tag, up::Up};
 use super::{manifests, with};
 use crate::bad_input::wait_for;
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn a_corrected_spec_is_tried_at_once_although_the_retries_are_used_up() {
     let up = Up::start(&binary(Minor::V3_6), 3);

@@ -10,6 +10,7 @@ use std::{
 use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::{binary, wait_until},
+    tag,
     up::{Up, processes_below},
 };
 use quorate_util::files;
@@ -107,6 +108,7 @@ fn stop_with((mut child, etcd): (Child, i32), signal: Signal) -> Option<i32> {
     code
 }
 
+#[tag(soak)]
 #[test]
 fn no_signal_leaves_data_behind() {
     let stage = Fixture::new();

@@ -1,12 +1,7 @@
 //! Clusters that are copied, rolled back, lost and recreated share one store. A restore returns the cluster's own
 //! data, or refuses.
 
-use std::{
-    fs,
-    hash::{BuildHasher, RandomState},
-    path::Path,
-    process::Command,
-};
+use std::{fs, path::Path, process::Command};
 
 use jiff::Timestamp;
 use quorate_backup::timeline::Lineage;
@@ -37,6 +32,7 @@ pub fn id(up: &Up) -> String {
     up.status().cluster_id.unwrap()
 }
 
+#[tag(soak)]
 #[test]
 fn one_manifest_starts_empty_on_the_first_day_and_restores_after_a_disaster() {
     let dir = tempfile::tempdir().unwrap();
@@ -89,7 +85,7 @@ fn one_manifest_starts_empty_on_the_first_day_and_restores_after_a_disaster() {
     assert_eq!(up.join(), Some(3), "nor is a copy of the store that has only the headers so far");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_restore_drill_does_not_supersede_the_production_timeline() {
     let store = tempfile::tempdir().unwrap();
@@ -164,12 +160,12 @@ fn a_restore_drill_does_not_supersede_the_production_timeline() {
     // No decision depends on the message, so the first backup still records what the restore did.
     assert!(has_added_field());
     let mut record = record();
-    let random = format!("{:x}", RandomState::new().hash_one(0));
-    *record.pointer_mut("/restored/message").unwrap() = random.clone().into();
+    let meaningless = "5f0c1e9b7a3d2468";
+    *record.pointer_mut("/restored/message").unwrap() = meaningless.into();
     fs::write(&path, yaml::to_string(&record).unwrap()).unwrap();
     serve(&mut production);
     assert_eq!(with_client(&production, contents::all), orders, "{output}");
-    wait_for(&production, "Restored", "True", &[&random]);
+    wait_for(&production, "Restored", "True", &[meaningless]);
     let successor = id(&production);
     wait_for(&production, "BackedUp", "False", &["needs a choice", &successor]);
     assert_contains_all(

@@ -7,25 +7,27 @@ use quorate_etcd::{Endpoint, MemberClient, http::Http};
 use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,
+    history::{self, History},
     in_process::runtime,
     output::{assert_contains_all, assert_exit_code},
+    tag,
     up::Up,
 };
 
 use super::{manifests, put, restore, restored, retention::backdated_copy};
 
+#[tag(gate)]
 #[test]
 fn a_backup_that_differs_from_the_cluster_is_never_used() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster_with = |key: &str| {
-        let (up, store) = (Up::start(&binary(Minor::V3_6), 3), dir.path().join(key));
-        up.wait_ready(3);
-        put(&up, key);
-        up.succeed(&["backup", "--to", store.to_str().unwrap()]);
-        (up, manifests(&store).remove(0).0, store)
-    };
-    let (_, other, _) = cluster_with("other");
-    let (up, good, path) = cluster_with("own");
+    let path = dir.path().join("store");
+    let other = History::begin(Minor::V3_6, &[], vec![history::put("other", 0)]);
+
+    let up = Up::start(&binary(Minor::V3_6), 3);
+    up.wait_ready(3);
+    assert_eq!(put(&up, "own"), other.revision, "only the data differs");
+    up.succeed(&["backup", "--to", path.to_str().unwrap()]);
+    let (good, _) = manifests(&path).remove(0);
     let (url, old) = (path.to_str().unwrap(), backdated_copy(&good, 1));
 
     // This etcdutl ignores the requested snapshot and restores the other cluster's data.

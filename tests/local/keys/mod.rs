@@ -105,3 +105,15 @@ pub fn state(up: &Up) -> State {
 pub fn restore(up: &Up, prefix: &str, revision: i64, flags: &[&str]) -> String {
     up.succeed(&[&["restore", "--prefix", prefix, "--at", &revision.to_string(), "--yes"], flags].concat())
 }
+
+quorate_test::test_versions!(
+    usage_and_a_random_workload:
+    #[tag(soak, seeded)] V3_5, #[tag(seeded)] V3_6, #[tag(soak, seeded)] V3_7
+);
+fn usage_and_a_random_workload(minor: Minor) {
+    let up = start(minor, "tls: {}, auth: {mode: Enabled}");
+    usage::keys_bytes_and_writes_are_added_up_by_prefix(&up);
+
+    delete(&up, "");
+    workload::the_history_matches_the_recorded_states(&up);
+}

@@ -6,6 +6,7 @@ use etcd_client::{PutOptions, WatchOptions};
 use quorate_plan::version::Minor;
 use quorate_test::{
     output::{assert_contains_all, assert_exit_code, undo},
+    tag,
     up::{Up, command},
 };
 
@@ -189,6 +190,7 @@ fn the_flags_of_a_partial_restore_never_start_a_full_one() {
     );
 }
 
+#[tag(soak)]
 #[test]
 fn a_restore_that_would_fill_the_database_is_refused() {
     let up = start(Minor::V3_6, "etcd: {quotaBackendBytes: 16777216}");

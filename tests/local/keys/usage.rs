@@ -2,23 +2,24 @@
 
 use std::process::Stdio;
 
-use quorate_plan::version::Minor;
-use quorate_test::output::{assert_contains_all, assert_exit_code};
+use quorate_test::{
+    output::{assert_contains_all, assert_exit_code},
+    up::Up,
+};
 use serde_json::{Value, json};
 
-use super::{put, start, with_client};
+use super::{put, with_client};
 
-#[test]
-fn keys_bytes_and_writes_are_added_up_by_prefix() {
-    let up = start(Minor::V3_6, "auth: {mode: Enabled}");
+/// The cluster must have no keys, and no compacted history.
+pub fn keys_bytes_and_writes_are_added_up_by_prefix(up: &Up) {
     // A page that is sized for the small keys cannot hold the large values that follow them.
-    put(&up, (1000..2500).map(|number| (format!("/app/config/{number}"), "1234")));
-    (10..30).for_each(|number| _ = put(&up, [(format!("/app/files/{number}"), vec![0; 1 << 20])]));
-    put(&up, [("/odd\x1b/secret", ""), ("/app/hot/a", ""), ("plain", "")]);
+    put(up, (1000..2500).map(|number| (format!("/app/config/{number}"), "1234")));
+    (10..30).for_each(|number| _ = put(up, [(format!("/app/files/{number}"), vec![0; 1 << 20])]));
+    put(up, [("/odd\x1b/secret", ""), ("/app/hot/a", ""), ("plain", "")]);
 
     let mut command = up.prepared(&["usage", "--sample", "2", "-o", "json"]);
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    with_client(&up, async |client| {
+    with_client(up, async |client| {
         while child.try_wait().unwrap().is_none() {
             client.put("/app/hot/a", "", None).await.unwrap();
             tokio::time::sleep(quorate_test::MILLIS(20)).await;

@@ -20,9 +20,13 @@ use super::{State, compact, put, recording, restore, revision, start, state, wit
 const PREFIXES: [&str; 5] = ["/a/", "/a/b/", "/ab", "/c/", "/none/"];
 
 /// Draws the keys and values of a workload.
-pub struct Random(pub fastrand::Rng);
+struct Random(fastrand::Rng);
 
 impl Random {
+    fn new() -> Self {
+        Self(fastrand::Rng::with_seed(quorate_test::seed()))
+    }
+
     fn below(&mut self, bound: usize) -> usize {
         self.0.usize(..bound)
     }
@@ -44,7 +48,7 @@ impl Random {
 }
 
 /// Runs the workload, and returns each revision with the state that the operations should have produced.
-pub fn run(up: &Up, random: &mut Random) -> Vec<(i64, State)> {
+fn run(up: &Up, random: &mut Random) -> Vec<(i64, State)> {
     let (mut model, mut recorded) = (State::new(), Vec::new());
     with_client(up, async |client| {
         for _ in 0..120 {
@@ -78,7 +82,7 @@ pub fn run(up: &Up, random: &mut Random) -> Vec<(i64, State)> {
 }
 
 /// Asserts that `quorate diff` with these flags reports exactly the differences between two states. Returns its output.
-pub fn check_diff(up: &Up, flags: &[&str], prefix: &str, (before, after): (&State, &State)) -> Value {
+fn check_diff(up: &Up, flags: &[&str], prefix: &str, (before, after): (&State, &State)) -> Value {
     let output = up.succeed(&[&["diff", "--prefix", prefix, "--values", "-o", "json"], flags].concat());
     let found: Value = serde_json::from_str(&output).unwrap();
     let keys: BTreeSet<_> = before.keys().chain(after.keys()).collect();
@@ -103,7 +107,7 @@ pub fn check_diff(up: &Up, flags: &[&str], prefix: &str, (before, after): (&Stat
 }
 
 /// Restores a prefix, checks all keys, and undoes the restore. Returns the output of the restore.
-pub fn check_restore(up: &Up, prefix: &str, (revision, past): &(i64, State), delete_newer: bool) -> String {
+fn check_restore(up: &Up, prefix: &str, (revision, past): &(i64, State), delete_newer: bool) -> String {
     let before = state(up);
     let is_inside = |key: &[u8]| key.starts_with(prefix.as_bytes());
     let mut expected = before.clone();
@@ -119,7 +123,7 @@ pub fn check_restore(up: &Up, prefix: &str, (revision, past): &(i64, State), del
 }
 
 /// Makes random comparisons and restores. Returns the outputs of the restores.
-pub fn check(up: &Up, recorded: &[(i64, State)], random: &mut Random, rounds: usize) -> String {
+fn check(up: &Up, recorded: &[(i64, State)], random: &mut Random, rounds: usize) -> String {
     let mut outputs = String::new();
     for round in 0..rounds {
         let (from, to) = (random.pick(recorded), random.pick(recorded));
@@ -132,37 +136,21 @@ pub fn check(up: &Up, recorded: &[(i64, State)], random: &mut Random, rounds: us
     outputs
 }
 
-fn within_the_history(minor: Minor, seed: u64) {
-    let (up, mut random) =
-        (start(minor, "tls: {}, auth: {mode: Enabled}"), Random(fastrand::Rng::with_seed(seed)));
-    let recorded = run(&up, &mut random);
+/// The cluster must have no keys.
+pub fn the_history_matches_the_recorded_states(up: &Up) {
+    let mut random = Random::new();
+    let recorded = run(up, &mut random);
     assert_contains_all(
-        &check(&up, &recorded, &mut random, 10),
+        &check(up, &recorded, &mut random, 10),
         &["in etcd's history", "create  ", "update  ", "delete  "],
     );
 }
 
-#[tag(soak)]
-#[test]
-fn v3_5_history_matches_the_recorded_states() {
-    within_the_history(Minor::V3_5, 35);
-}
-
-#[test]
-fn v3_6_history_matches_the_recorded_states() {
-    within_the_history(Minor::V3_6, 36);
-}
-
-#[tag(soak)]
-#[test]
-fn v3_7_history_matches_the_recorded_states() {
-    within_the_history(Minor::V3_7, 37);
-}
-
-#[tag(gate, object_store)]
+#[tag(soak, seeded)]
 #[test]
 fn backups_match_the_recorded_states_also_after_a_full_restore() {
-    let (store, mut random) = (tempfile::tempdir().unwrap(), Random(fastrand::Rng::with_seed(38)));
+    let store = tempfile::tempdir().unwrap();
+    let mut random = Random::new();
     let up = start(Minor::V3_6, &format!("tls: {{}}, auth: {{mode: Enabled}}, {}", recording(store.path())));
     let recorded = run(&up, &mut random);
     let (last, last_state) = recorded.last().unwrap();

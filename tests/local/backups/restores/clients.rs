@@ -31,7 +31,7 @@ fn leader(up: &Up) -> String {
     up.member(&up.leader()).unwrap().client_url.replace("https://", "")
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn clients_work_after_a_password_change_a_restore_and_a_recovery() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -87,7 +87,7 @@ fn clients_work_after_a_password_change_a_restore_and_a_recovery() {
     assert!(gateway.can_put(&leader(&up), login, "/app/a"));
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_new_cluster_without_tls_gets_its_own_admin_password() {
     let mut lost = Up::prepare(&binary(Minor::V3_6), 3);
@@ -113,7 +113,7 @@ fn a_new_cluster_without_tls_gets_its_own_admin_password() {
     assert_eq!(runtime().block_on(client.accepts_password("app", &published)), Ok(true));
 }
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn a_new_cluster_that_starts_to_use_passwords_replaces_the_admin_from_the_backup() {
     let without_tls = format!("{AUTH}, tls: {{client: {{mode: Disabled}}}}");
@@ -141,7 +141,7 @@ fn a_new_cluster_that_starts_to_use_passwords_replaces_the_admin_from_the_backup
     }
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn saved_credentials_keep_the_clients_of_a_lost_cluster_working() {
     let mut lost = Up::prepare(&binary(Minor::V3_6), 3);
@@ -169,7 +169,7 @@ fn saved_credentials_keep_the_clients_of_a_lost_cluster_working() {
     assert!(gateway.can_put(&leader(&new), login, "/app/a"));
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_restore_passes_the_former_raft_index_or_says_that_clients_must_restart() {
     for binary in binaries() {

@@ -45,7 +45,7 @@ fn settled_time(store: &Path, revision: i64) -> String {
     time.to_string()
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_clock_that_was_a_day_ahead_changes_neither_a_restore_nor_the_schedule() {
     let store = tempfile::tempdir().unwrap();
@@ -84,7 +84,7 @@ fn a_clock_that_was_a_day_ahead_changes_neither_a_restore_nor_the_schedule() {
     assert!(fs::exists(first.manifest()).unwrap(), "the first backup is not an hour old");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_clock_that_was_a_day_behind_returns_no_later_data_and_expires_nothing() {
     let store = tempfile::tempdir().unwrap();

@@ -19,7 +19,7 @@ use crate::{
     updates::rolling::fake_etcd,
 };
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_untried_edit_that_fails_gives_way_to_the_known_good_configuration() {
     let dir = tempfile::tempdir().unwrap();
@@ -59,7 +59,7 @@ fn an_untried_edit_that_fails_gives_way_to_the_known_good_configuration() {
     assert_eq!(member_processes(&up), processes);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_restore_changes_nothing_if_no_configuration_passes() {
     let dir = tempfile::tempdir().unwrap();

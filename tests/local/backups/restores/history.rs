@@ -61,7 +61,7 @@ fn timelines(store: &Path) -> usize {
     fs::read_dir(store.join("_/demo")).unwrap().count()
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_recorder_catches_up_from_a_snapshot() {
     for minor in Minor::ALL {
@@ -89,7 +89,7 @@ fn a_recorder_catches_up_from_a_snapshot() {
     }
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_import_is_found_behind_many_small_writes() {
     let store = tempfile::tempdir().unwrap();
@@ -110,7 +110,7 @@ fn an_import_is_found_behind_many_small_writes() {
     assert!(watched_events(&urls) < WRITES);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_later_backup_finds_its_timeline_in_a_snapshot() {
     let store = tempfile::tempdir().unwrap();
@@ -128,7 +128,7 @@ fn a_later_backup_finds_its_timeline_in_a_snapshot() {
     assert_eq!(timelines(store.path()), 1);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_large_response_to_a_watch_arrives_in_small_parts() {
     for minor in Minor::ALL {

@@ -36,6 +36,7 @@ fn etcdctl(up: &Up, arguments: &[&str]) {
     assert!(output.status.success(), "{arguments:?}: {output:?}");
 }
 
+#[tag(soak)]
 #[test]
 fn the_data_of_a_cluster_under_tls_with_authentication_is_replaced() {
     let mut up = Up::prepare(&binary(Minor::V3_7), 3);
@@ -124,6 +125,7 @@ fn state(up: &Up) -> (Vec<String>, String) {
     (member_dirs(&up.dir()), fs::read_to_string(up.dir().join("record.yaml")).unwrap())
 }
 
+#[tag(gate)]
 #[test]
 fn a_bad_file_or_a_crash_leaves_the_old_data_intact() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
@@ -204,7 +206,7 @@ fn killed_at(up: &Up, from: &Path, point: &str) {
     child.wait().unwrap();
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn the_change_log_continues_after_a_restore_of_a_running_cluster() {
     let store = tempfile::tempdir().unwrap();

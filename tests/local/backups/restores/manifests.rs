@@ -12,7 +12,7 @@ use quorate_test::{
 
 use crate::backups::continuous::policy;
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn each_field_of_the_source_applies_unless_a_flag_overrides_it() {
     let mut history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);

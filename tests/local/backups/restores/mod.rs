@@ -1,4 +1,4 @@
-//! Restores after rollbacks, drills, gaps in the change log and changes of the encryption.
+//! `quorate restore` and `quorate recover` return the right data or refuse, and weaken neither TLS nor authentication.
 
 mod clients;
 mod clocks;

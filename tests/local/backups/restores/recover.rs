@@ -45,6 +45,7 @@ fn killed(up: &Up, survivor: &str) {
     child.wait().unwrap();
 }
 
+#[tag(gate)]
 #[test]
 fn a_cluster_is_recovered_from_its_last_member() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
@@ -119,7 +120,7 @@ fn a_cluster_is_recovered_from_its_last_member() {
     assert!(Path::new(&new.dir()).join("members").exists());
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn the_newest_database_is_recovered_if_no_wal_is_usable() {
     for minor in Minor::ALL {
@@ -153,7 +154,7 @@ fn the_newest_database_is_recovered_if_no_wal_is_usable() {
     }
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn writes_that_are_only_in_the_survivors_wal_are_recovered() {
     for minor in [Minor::V3_5, Minor::V3_6, Minor::V3_7] {
@@ -195,7 +196,7 @@ fn a_pending_scale_out_does_not_make_a_quorum_look_lost() {
     assert_contains_all(&refusal, &["2 of 3 members still have their data"]);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn of_two_survivors_with_the_same_revision_the_one_with_a_later_user_is_chosen() {
     let mut up = Up::start(&binary(Minor::V3_6), 5);

@@ -10,6 +10,7 @@ use quorate_test::{
     etcd::binary,
     in_process::runtime,
     output::{assert_contains_all, succeeds},
+    tag,
     up::Up,
 };
 
@@ -62,6 +63,7 @@ fn an_optional_restore_starts_empty_only_on_proof() {
     }
 }
 
+#[tag(soak)]
 #[test]
 fn a_restore_respects_the_url_the_quota_and_the_limits() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
@@ -97,6 +99,7 @@ fn a_restore_respects_the_url_the_quota_and_the_limits() {
     assert_contains_all(&String::from_utf8_lossy(&output.stderr), &["larger than the limit of 4 MiB"]);
 }
 
+#[tag(soak)]
 #[test]
 fn a_restore_keeps_authentication_that_the_spec_no_longer_names() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
@@ -118,6 +121,7 @@ fn a_restore_keeps_authentication_that_the_spec_no_longer_names() {
     assert_contains_all(&succeeds(&restore(&up, url, &["--yes"])), &["authentication is enabled"]);
 }
 
+#[tag(soak)]
 #[test]
 fn an_empty_directory_is_no_history() {
     let up = Up::start(&binary(Minor::V3_6), 3);

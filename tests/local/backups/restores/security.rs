@@ -39,29 +39,34 @@ fn start(tls: &str) -> (Up, String) {
 
 #[tag(gate)]
 #[test]
-fn an_unset_tls_mode_is_kept_when_all_members_are_lost() {
-    for (tls, scheme) in [(PLAINTEXT, "http://"), (", tls: {peer: {mode: Managed}}", "https://")] {
-        let (mut up, store) = start(tls);
-        apply(&up, "");
-        let lost = up.names();
-        assert_eq!(up.interrupt(), Some(0));
-        lost.iter().for_each(|name| fs::remove_dir_all(up.member_dir(name)).unwrap());
+fn an_unset_tls_mode_stays_on_when_all_members_are_lost() {
+    lose_all_members_with_an_unset_mode(", tls: {peer: {mode: Managed}}", "https://");
+}
 
-        succeeds(&restore(&up, &store, &["--yes"]));
-        up.run();
-        up.wait_ready(3);
+#[tag(soak)]
+#[test]
+fn an_unset_tls_mode_stays_off_when_all_members_are_lost() {
+    lose_all_members_with_an_unset_mode(PLAINTEXT, "http://");
+}
 
-        for member in up.status().members {
-            assert!(!lost.contains(&member.name));
-            assert!(
-                member.peer_url.starts_with(scheme) && member.client_url.starts_with(scheme),
-                "{member:?}"
-            );
-        }
+fn lose_all_members_with_an_unset_mode(tls: &str, scheme: &str) {
+    let (mut up, store) = start(tls);
+    apply(&up, "");
+    let lost = up.names();
+    assert_eq!(up.interrupt(), Some(0));
+    lost.iter().for_each(|name| fs::remove_dir_all(up.member_dir(name)).unwrap());
+
+    succeeds(&restore(&up, &store, &["--yes"]));
+    up.run();
+    up.wait_ready(3);
+
+    for member in up.status().members {
+        assert!(!lost.contains(&member.name));
+        assert!(member.peer_url.starts_with(scheme) && member.client_url.starts_with(scheme), "{member:?}");
     }
 }
 
-#[tag(gate)]
+#[tag(soak, go_tools)]
 #[test]
 fn a_restore_in_place_takes_lost_cas_from_the_backup() {
     let dir = tempfile::tempdir().unwrap();
@@ -91,21 +96,29 @@ fn a_restore_in_place_takes_lost_cas_from_the_backup() {
 #[tag(gate)]
 #[test]
 fn a_backup_from_before_authentication_does_not_turn_it_off() {
-    for tls in ["", PLAINTEXT] {
-        let (mut up, store) = start(tls);
-        apply(&up, &format!("{tls}, auth: {{mode: Enabled}}"));
-        up.wait("authentication is enabled", SECONDS(120), |status| status.is("AuthReady"));
-        apply(&up, "");
-        assert_eq!(up.interrupt(), Some(0));
+    restore_from_before_authentication("");
+}
 
-        let summary = succeeds(&restore(&up, &store, &["--yes"]));
-        assert_contains_all(&summary, &["authentication is enabled, although"]);
+#[tag(soak)]
+#[test]
+fn a_backup_from_before_authentication_does_not_turn_it_off_without_tls() {
+    restore_from_before_authentication(PLAINTEXT);
+}
 
-        // With the mode unset, the reconciler only reports what it reads from etcd, as an administrator.
-        up.run();
-        up.wait("authentication is still enabled", SECONDS(120), |status| {
-            let applied = status.condition("SpecApplied");
-            status.is("Ready") && applied.is_some_and(|applied| applied.message.contains("stays enabled"))
-        });
-    }
+fn restore_from_before_authentication(tls: &str) {
+    let (mut up, store) = start(tls);
+    apply(&up, &format!("{tls}, auth: {{mode: Enabled}}"));
+    up.wait("authentication is enabled", SECONDS(120), |status| status.is("AuthReady"));
+    apply(&up, "");
+    assert_eq!(up.interrupt(), Some(0));
+
+    let summary = succeeds(&restore(&up, &store, &["--yes"]));
+    assert_contains_all(&summary, &["authentication is enabled, although"]);
+
+    // With the mode unset, the reconciler only reports what it reads from etcd, as an administrator.
+    up.run();
+    up.wait("authentication is still enabled", SECONDS(120), |status| {
+        let applied = status.condition("SpecApplied");
+        status.is("Ready") && applied.is_some_and(|applied| applied.message.contains("stays enabled"))
+    });
 }

@@ -33,7 +33,7 @@ fn copy(store: &Path, flags: &[&str]) -> Up {
     copy
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_trial_after_a_total_loss_never_becomes_the_successor() {
     let store = tempfile::tempdir().unwrap();
@@ -79,7 +79,7 @@ fn a_trial_after_a_total_loss_never_becomes_the_successor() {
     assert_eq!(restored(&production, url, "latest").0, orders);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_copy_that_backs_up_elsewhere_supersedes_nothing_in_its_source() {
     let [store, elsewhere] = [(); 2].map(|()| tempfile::tempdir().unwrap());
@@ -99,7 +99,7 @@ fn a_copy_that_backs_up_elsewhere_supersedes_nothing_in_its_source() {
     assert_eq!(restored(&production, url, "latest").0, orders);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_revision_is_ambiguous_before_the_first_backup_of_a_recreated_cluster() {
     let store = tempfile::tempdir().unwrap();
@@ -116,7 +116,7 @@ fn a_revision_is_ambiguous_before_the_first_backup_of_a_recreated_cluster() {
     new.succeed(&["diff", "--from", &revision, "--cluster-id", &id(&new)]);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_cluster_that_still_writes_is_not_superseded() {
     let store = tempfile::tempdir().unwrap();
@@ -139,7 +139,7 @@ fn a_cluster_that_still_writes_is_not_superseded() {
     assert_contains_all(&assert_exit_code(&restore(&production, url, &[]), 3), &["will be REPLACED"]);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_undone_mistake_does_not_return_before_the_next_backup() {
     let store = tempfile::tempdir().unwrap();
@@ -167,7 +167,7 @@ fn an_undone_mistake_does_not_return_before_the_next_backup() {
     quorate_test::etcd::wait_until("the restore is announced", || directory.join("timeline.json").exists());
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_undone_restore_is_not_taken_for_the_successor() {
     let store = tempfile::tempdir().unwrap();
@@ -192,7 +192,7 @@ fn an_undone_restore_is_not_taken_for_the_successor() {
     wait_for(&up, "BackedUp", "True", &[&revived]);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn the_change_log_outweighs_the_slow_clock_of_a_backup() {
     let store = tempfile::tempdir().unwrap();

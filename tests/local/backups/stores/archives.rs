@@ -61,14 +61,14 @@ fn only_needed_objects_matter(bucket: &str, environment: Vec<(String, String)>, 
     }
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn in_azurite() {
     let cloud = Cloud::azurite();
     only_needed_objects_matter("az://backups", cloud.settings(), |key| cloud.archive_blob(key));
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn in_s3() {
     let archived = Arc::new(Mutex::new(BTreeSet::new()));
@@ -83,7 +83,7 @@ fn in_s3() {
     });
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn an_archived_change_log_does_not_mark_its_backup_as_damaged() {
     let store = tempfile::tempdir().unwrap();

@@ -13,7 +13,7 @@ use quorate_test::{
 
 use crate::backups::{manifests, restore, with};
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn a_timeline_that_is_stored_twice_is_refused_until_one_copy_is_named() {
     let mut history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);

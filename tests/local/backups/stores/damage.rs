@@ -38,7 +38,7 @@ fn history() -> History {
     history
 }
 
-#[tag(gate, object_store)]
+#[tag(gate)]
 #[test]
 fn a_damaged_segment_costs_only_the_later_revisions() {
     let (history, new) = (history(), Up::prepare(&binary(Minor::V3_6), 3));
@@ -85,7 +85,7 @@ fn a_damaged_segment_costs_only_the_later_revisions() {
     }
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn a_backup_that_expires_during_its_check_is_no_failure() {
     let (history, mut new) = (history(), Up::prepare(&binary(Minor::V3_6), 3));
@@ -109,7 +109,7 @@ fn a_backup_that_expires_during_its_check_is_no_failure() {
 }
 
 /// A restart of the recorder during the verification leaves such a backup too.
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn an_unverified_base_backup_is_followed_by_a_verified_one() {
     let (store, up) = (tempfile::tempdir().unwrap(), Up::start(&binary(Minor::V3_6), 3));
@@ -121,7 +121,7 @@ fn an_unverified_base_backup_is_followed_by_a_verified_one() {
     up.wait("a verified backup", Duration::from_secs(180), |status| status.is("BackedUp"));
 }
 
-#[tag(gate, root, object_store)]
+#[tag(soak, root)]
 #[test]
 fn a_full_store_frees_what_has_expired() {
     let store = tempfile::tempdir().unwrap();
@@ -160,7 +160,7 @@ fn a_full_store_frees_what_has_expired() {
     assert!(!fs::exists(&expired[0]).unwrap());
 }
 
-#[tag(gate, root, object_store)]
+#[tag(soak, root)]
 #[test]
 fn a_small_scratch_directory_is_not_blamed_on_the_store() {
     let (history, mut new) = (history(), Up::prepare(&binary(Minor::V3_6), 3));
@@ -178,7 +178,7 @@ fn a_small_scratch_directory_is_not_blamed_on_the_store() {
     }
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn a_packed_snapshot_is_named_and_a_member_directory_works() {
     let (history, new) = (history(), Up::prepare(&binary(Minor::V3_6), 3));

@@ -63,7 +63,7 @@ fn job<'j>(store: &'j Store, scratch: &'j Path, binaries: Option<EtcdBinaries>) 
     }
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn a_backup_waits_for_a_frozen_member() {
     let dir = tempfile::tempdir().unwrap();
@@ -80,7 +80,7 @@ fn a_backup_waits_for_a_frozen_member() {
     assert!(outcome.unwrap().proven().unwrap().manifest.verified.is_some());
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn a_change_read_by_a_delayed_recorder_is_marked_as_late() {
     let dir = tempfile::tempdir().unwrap();
@@ -116,7 +116,7 @@ fn a_change_read_by_a_delayed_recorder_is_marked_as_late() {
 
 /// etcd returns a header for each delete, which exceeds gRPC's default message limit of 4 MiB. On a slow
 /// machine the deletes also take longer than etcd's request timeout.
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn a_revision_of_half_a_million_deletes_is_replayed() {
     let dir = tempfile::tempdir().unwrap();

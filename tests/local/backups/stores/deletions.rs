@@ -12,7 +12,7 @@ use crate::{
     bad_input::wait_for,
 };
 
-#[tag(soak, object_store, alone)]
+#[tag(soak, alone)]
 #[test]
 fn backups_continue_after_deleting_a_million_keys() {
     let store = tempfile::tempdir().unwrap();

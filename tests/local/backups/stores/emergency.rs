@@ -12,7 +12,7 @@ use quorate_test::{
 
 use crate::backups::{put, with};
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn a_scheduled_backup_that_hangs_blocks_no_other_store() {
     // This store accepts connections and never responds.

@@ -56,7 +56,7 @@ fn add_history(bucket: &Bucket, base: &BackupLocation, segments: i64) -> i64 {
     end - segments
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn a_month_of_history_costs_at_most_twice_as_much_as_a_day() {
     let requests = Arc::new(AtomicUsize::new(0));

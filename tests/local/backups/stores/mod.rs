@@ -12,7 +12,7 @@ mod real_stores;
 mod recorder_check;
 mod replica;
 mod settings;
-mod strict;
+pub mod strict;
 mod verify;
 
 use std::{
@@ -45,19 +45,19 @@ use super::{fill, manifests, restore, with_client};
 use crate::bad_input::Mounted;
 
 /// Listens on a free port and serves each connection in a thread. Returns its `AWS_ENDPOINT` setting.
-pub fn endpoint(serve: impl Fn(TcpStream) + Clone + Send + 'static) -> (String, String) {
+fn endpoint(serve: impl Fn(TcpStream) + Clone + Send + 'static) -> (String, String) {
     ("AWS_ENDPOINT".into(), listen(LOOPBACK.parse().unwrap(), serve))
 }
 
 /// Opens the S3 store at a loopback URL, with additional settings.
-pub fn open(url: &str, more: &[(&str, &str)]) -> Result<Store, StoreError> {
+fn open(url: &str, more: &[(&str, &str)]) -> Result<Store, StoreError> {
     let mut settings = settings(url);
     settings.extend(more.iter().map(|&(name, value)| (name.into(), value.into())));
     Store::open("s3://backups", &settings)
 }
 
 /// Returns the number of backups in the store that [`open`] opens, or the error message.
-pub fn count(url: &str, more: &[(&str, &str)]) -> Result<usize, String> {
+fn count(url: &str, more: &[(&str, &str)]) -> Result<usize, String> {
     let listed = open(url, more).and_then(|store| runtime().block_on(store.list()));
     listed.map(|locations| locations.len()).map_err(|error| error.to_string())
 }
@@ -66,7 +66,7 @@ const EMPTY_BUCKET: &str =
     "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 37\r\n\r\n<ListBucketResult></ListBucketResult>";
 
 /// Serves an empty bucket. Returns its URL and the requests that it receives.
-pub fn empty_bucket() -> (String, mpsc::Receiver<String>) {
+fn empty_bucket() -> (String, mpsc::Receiver<String>) {
     let (sender, requests) = mpsc::channel();
     let (_, url) = endpoint(move |mut client| {
         let _ = sender.send(request(&client));
@@ -78,7 +78,7 @@ pub fn empty_bucket() -> (String, mpsc::Receiver<String>) {
 /// Runs `quorate backup list` with explicit keys, and only these other variables.
 /// The command must reach the store and find it empty.
 #[track_caller]
-pub fn assert_no_backups(url: &str, variables: &[(&str, &str)]) {
+fn assert_no_backups(url: &str, variables: &[(&str, &str)]) {
     let mut command = Command::new(quorate_path());
     command.args(["backup", "list", "--from", "s3://backups"]).env_clear();
     command.envs(settings(url).into_iter().filter(|(name, _)| !name.contains("PROXY")));
@@ -204,7 +204,7 @@ fn an_invalid_store_url_is_rejected() {
     assert!(output.contains("AWS_SECRET_ACCESS_KEY") && !output.contains("a-secret"), "{output}");
 }
 
-#[tag(root)]
+#[tag(soak, root)]
 #[test]
 fn a_directory_that_is_full_read_only_or_damaged_is_reported() {
     let up = Up::start(&binary(Minor::V3_6), 3);

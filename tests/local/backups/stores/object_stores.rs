@@ -1,4 +1,4 @@
-//! Further cases of [`super`].
+//! Access to object stores: credentials, TLS, slow links and large listings, against moto, versitygw and Azurite.
 
 use std::{
     fs,
@@ -212,7 +212,7 @@ fn a_store_under_tls_is_trusted_with_its_ca_in_the_settings() {
     assert_eq!(count(&cloud.url, &[("AWS_ALLOW_INVALID_CERTIFICATES", "true")]), Ok(0));
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn a_wrong_key_is_reported() {
     // After the first call, moto accepts only the keys that it has issued.

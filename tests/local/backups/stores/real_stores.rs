@@ -72,13 +72,13 @@ fn expire_a_backup(cloud: &Cloud, up: &Up) -> String {
     old
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn in_azurite() {
     use_store(&Cloud::azurite(), "az://backups/etcd", &[]);
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn in_minio_with_object_lock() {
     let dir = tempfile::tempdir().unwrap();
@@ -93,7 +93,7 @@ fn in_minio_with_object_lock() {
     );
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn in_minio_with_the_policy_of_the_manual_and_a_kms_key() {
     let dir = tempfile::tempdir().unwrap();

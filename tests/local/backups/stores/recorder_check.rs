@@ -17,7 +17,7 @@ use quorate_test::{
 
 use crate::backups::manifests;
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn a_recorder_checks_only_its_own_cluster_and_store() {
     let (store, up) = (tempfile::tempdir().unwrap(), Up::start(&binary(Minor::V3_6), 3));

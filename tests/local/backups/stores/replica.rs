@@ -64,7 +64,7 @@ fn expected(replica: &Path) -> (Option<i64>, Option<i64>) {
     (reachable, mentioned.max())
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn an_incomplete_replica_is_refused_or_restored_to_the_nearest_point() {
     let dir = tempfile::tempdir().unwrap();

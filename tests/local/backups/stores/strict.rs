@@ -11,75 +11,60 @@ use quorate_backup::store::Store;
 use quorate_plan::version::Minor;
 use quorate_test::{
     SECONDS,
-    bucket::Bucket,
+    bucket::{Bucket, Rejection, Request, State},
     cloud::settings,
     contents,
     etcd::binary,
     history::{History, files_below, put},
     in_process::runtime,
     output::{assert_contains_all, assert_exit_code, succeeds},
+    tag,
     up::{Up, quorate_path},
 };
 use tokio::time::Instant;
 
-use crate::backups::{fill, restore, restored, with_client};
+use crate::backups::{restore, restored, with_client};
 
 const URL: &str = "s3://backups/etcd";
 
-/// Starts a cluster with some keys, whose commands use the bucket.
-fn cluster(bucket: &Bucket) -> Up {
-    let mut up = Up::start(&binary(Minor::V3_6), 3);
-    up.wait_ready(3);
-    with_client(&up, fill);
-    up.environment = settings(&bucket.url);
-    up
+/// Backblaze B2 responds like this.
+fn reject_conditional_put(request: &Request) -> Option<Rejection> {
+    let message = "A header you provided implies functionality that is not implemented";
+    let is_conditional = ["if-none-match", "if-match"]
+        .iter()
+        .any(|name| request.headers.contains_key(*name));
+    (is_conditional && request.method != "GET").then_some((501, "NotImplemented", message))
 }
 
-/// Takes a backup, which must be verified, listed as such, and restorable.
-fn assert_backup_works(up: &Up) {
-    assert_contains_all(&up.succeed(&["backup", "--to", URL]), &["verified  yes"]);
+/// A write-once store responds like this.
+fn reject_change(request: &Request, state: &State) -> Option<Rejection> {
+    let overwrites = ["PUT", "POST"].contains(&&*request.method) && state.objects.contains_key(&request.key);
+    let deletes = request.method == "DELETE" || request.has("delete");
+    (overwrites || deletes).then_some((403, "AccessDenied", "The object is under a retention policy."))
+}
+
+/// The bucket has no conditional puts, forbids changes, and holds foreign keys. Replaces the environment of `up`.
+pub fn a_restrictive_bucket_keeps_verified_backups(up: &mut Up) {
+    let bucket = Bucket::start(|request, state| {
+        reject_conditional_put(request).or_else(|| reject_change(request, state))
+    });
+    for key in ["etcd//old.db", "etcd/_//old.db", "etcd/other/a//b", "etcd/README"] {
+        bucket.state().objects.insert(key.into(), "foreign".into());
+    }
+    up.environment = settings(&bucket.url);
+
+    for key in ["before the first backup", "before the second backup"] {
+        crate::backups::put(up, key);
+        assert_contains_all(&up.succeed(&["backup", "--to", URL]), &["verified  yes"]);
+    }
     assert_contains_all(&up.succeed(&["backup", "list", "--from", URL]), &["demo", "yes"]);
+
     let (found, output) = restored(up, URL, "latest");
     assert!(found == with_client(up, contents::all));
     assert!(!output.contains("NOT VERIFIED"), "{output}");
 }
 
-/// Backblaze B2 responds like this.
-#[test]
-fn a_store_without_conditional_puts_keeps_backups() {
-    let bucket = Bucket::start(|request, _| {
-        let conditional = ["if-none-match", "if-match"]
-            .iter()
-            .any(|name| request.headers.contains_key(*name));
-        let message = "A header you provided implies functionality that is not implemented";
-        (conditional && request.method != "GET").then_some((501, "NotImplemented", message))
-    });
-    assert_backup_works(&cluster(&bucket));
-}
-
-#[test]
-fn a_write_once_store_keeps_verified_backups() {
-    let bucket = Bucket::start(|request, state| {
-        let overwrites =
-            ["PUT", "POST"].contains(&&*request.method) && state.objects.contains_key(&request.key);
-        let deletes = request.method == "DELETE" || request.has("delete");
-        (overwrites || deletes).then_some((403, "AccessDenied", "The object is under a retention policy."))
-    });
-    let up = cluster(&bucket);
-    up.succeed(&["backup", "--to", URL]);
-    crate::backups::put(&up, "later");
-    assert_backup_works(&up);
-}
-
-#[test]
-fn foreign_keys_in_a_bucket_are_ignored() {
-    let bucket = Bucket::start(|_, _| None);
-    for key in ["etcd//old.db", "etcd/_//old.db", "etcd/other/a//b", "etcd/README"] {
-        bucket.state().objects.insert(key.into(), "foreign".into());
-    }
-    assert_backup_works(&cluster(&bucket));
-}
-
+#[tag(soak)]
 #[test]
 fn an_unreadable_directory_is_ignored_only_if_the_file_system_reserves_it() {
     const NOBODY: u32 = 65534;
@@ -140,6 +125,7 @@ fn an_unreadable_directory_is_ignored_only_if_the_file_system_reserves_it() {
     fs::remove_dir(other_namespace).unwrap();
 }
 
+#[tag(soak)]
 #[test]
 fn the_cost_of_finding_an_early_revision_does_not_grow_with_the_log() {
     let mut history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);
@@ -160,8 +146,8 @@ fn the_cost_of_finding_an_early_revision_does_not_grow_with_the_log() {
     assert_eq!(listings[0], listings[1]);
 }
 
-#[test]
-fn a_bucket_with_object_lock_names_the_setting_that_it_needs() {
+/// Replaces the environment of `up`.
+pub fn a_bucket_with_object_lock_names_the_setting_that_it_needs(up: &mut Up) {
     let bucket = Bucket::start(|request, _| {
         let message = "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object requests with \
                        Object Lock parameters";
@@ -169,7 +155,8 @@ fn a_bucket_with_object_lock_names_the_setting_that_it_needs() {
             request.method == "PUT" && !request.headers.contains_key("x-amz-checksum-sha256");
         lacks_checksum.then_some((400, "InvalidRequest", message))
     });
-    let mut up = cluster(&bucket);
+    up.environment = settings(&bucket.url);
+
     assert_contains_all(
         &assert_exit_code(&up.command(&["backup", "--to", URL]), 1),
         &["AWS_CHECKSUM_ALGORITHM=sha256"],

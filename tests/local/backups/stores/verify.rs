@@ -18,7 +18,7 @@ use crate::{
     bad_input::wait_for,
 };
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn every_damaged_or_missing_object_fails_the_check() {
     let store = tempfile::tempdir().unwrap();
