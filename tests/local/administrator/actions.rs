@@ -1,10 +1,11 @@
 //! What the administrator can do. An action that does not apply is skipped, so every subsequence is valid too.
 
-use serde::{Deserialize, Serialize};
-
 use super::rng::Rng;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// The number of actions that a seed draws, not counting the setup, the bad days and the writes.
+const LENGTH: usize = 12;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     /// Edits the manifest. The edits at the start of a sequence precede the cluster's creation.
     Set(Edit),
@@ -72,7 +73,7 @@ pub enum Action {
     BootstrapFromFailingStore,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Edit {
     ChangeLog(bool),
     Auth(bool),
@@ -86,7 +87,7 @@ pub enum Edit {
     Upgrade,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Tls {
     #[default]
     Off,
@@ -95,7 +96,7 @@ pub enum Tls {
 }
 
 /// A state to restore. A number counts back through the states that earlier actions left.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {
     Latest,
     Revision(usize),
@@ -106,7 +107,7 @@ pub enum Target {
 }
 
 /// How production returns after a total loss.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Comeback {
     /// `quorate restore` into the empty directory.
     Restore,
@@ -116,7 +117,7 @@ pub enum Comeback {
     EmptyFirst,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Victim {
     Quorate,
     Leader,
@@ -127,8 +128,8 @@ pub enum Victim {
     Backup(u64),
 }
 
-/// Returns the sequence of a seed: a first manifest, some data with a backup, and `length` further actions.
-pub fn draw(seed: u64, length: usize) -> Vec<Action> {
+/// Returns the sequence of a seed: a first manifest, some data with a backup, and [`LENGTH`] further actions.
+pub fn draw(seed: u64) -> Vec<Action> {
     let rng = &mut Rng::new(seed);
     let tls = pick(rng, &[Tls::Mutual, Tls::ServerOnly]);
     let edits = [
@@ -152,7 +153,7 @@ pub fn draw(seed: u64, length: usize) -> Vec<Action> {
 
     // A generator of their own leaves the other actions of the fixed seeds as they were chosen.
     let bad_days = &mut Rng::new(!seed);
-    for _ in 0..length {
+    for _ in 0..LENGTH {
         let next = action(rng, &actions);
         if bad_days.below(3) == 0 {
             actions.push(bad_day(bad_days));

@@ -16,26 +16,11 @@
 //! * After a damaged object or a downgrade, Quorate takes a new backup by itself. A full store takes a backup once older ones have
 //!   expired, and a clock jump lets none expire.
 //!
-//! The test needs libfaketime for clock jumps, and permission to mount a tmpfs for the full store.
-//! `QUORATE_TEST_FILTER='test(administrator::)' scripts/test all machine` plays the fixed sequences, three fixed seeds
-//! and a new one. `cargo test --workspace --features long --test local selected_seeds -- --nocapture` takes these
-//! variables:
+//! Clock jumps need libfaketime, and the full store needs permission to mount a tmpfs.
 //!
-//! | Variable | Meaning | Default |
-//! | --- | --- | --- |
-//! | `QUORATE_ADMIN_SEED` | The first seed | random |
-//! | `QUORATE_ADMIN_SEEDS` | The number of seeds | 1 |
-//! | `QUORATE_ADMIN_MINUTES` | Starts further seeds until this time has passed | 0 |
-//! | `QUORATE_ADMIN_LENGTH` | The number of actions for a seed, not counting the setup and the writes | 12 |
-//! | `QUORATE_ADMIN_ACTIONS` | A sequence in JSON to play instead of a seed | |
-//! | `QUORATE_ADMIN_SHRINK_MINUTES` | How long to look for a shorter sequence after a failure | 8 |
-//! | `QUORATE_ADMIN_PROGRAM` | Another binary, such as one from `scripts/build/earlier-release` | Cargo's build |
-//!
-//! Several runs can share a machine. `TMPDIR=/dev/shm GOMAXPROCS=1 QUORATE_TEST_TIMERS=short` makes them faster.
-//!
-//! After a failure, the test leaves out actions while the same check fails, and prints the shortest sequence. A seed
-//! determines the actions but not the timing, so races need several runs. Keep each fixed case as a test in
-//! `tests/local/backups/`.
+//! The gate plays short sequences and one fixed seed, and `make soak` plays new seeds. If a new seed fails, the test
+//! leaves out actions while the same check fails, and prints the shortest sequence. A seed determines the actions but not
+//! the timing, so races need several runs. Add that sequence to this file, or its case to `tests/local/backups/`.
 
 mod actions;
 mod bad_days;
@@ -49,114 +34,102 @@ mod rng;
 mod shrink;
 mod site;
 
-use std::{
-    env,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use quorate_test::tag;
-use serde_json::json;
 
 use self::{
-    actions::{Action, Edit, Tls},
-    shrink,
+    actions::{Action, Edit, Target, Tls},
+    failure::Kind,
 };
 
-/// Returns the value of `QUORATE_ADMIN_{name}`, which is in JSON.
-fn setting<T: serde::de::DeserializeOwned>(name: &str) -> Option<T> {
-    let text = env::var(format!("QUORATE_ADMIN_{name}")).ok()?;
-    Some(serde_json::from_str(&text).unwrap_or_else(|error| panic!("QUORATE_ADMIN_{name}: {error}")))
+/// How long to look for a shorter sequence after a new seed has failed.
+const SHRINK_TIME: Duration = Duration::from_mins(8);
+
+#[tag(soak, root, go_tools, seeded)]
+#[test]
+fn a_new_seed() {
+    let seed = quorate_test::seed();
+    let actions = actions::draw(seed);
+    let Err((played, failure)) = play::run(&actions) else {
+        return;
+    };
+
+    // The search may be cut off, so print the failure first.
+    println!("seed {seed} failed: {failure}");
+    let shortest = shortest_sequence(&actions[..played], failure.kind);
+    panic!("seed {seed} failed with {:?}; the shortest such sequence is {shortest:?}", failure.kind);
 }
 
-/// Plays a sequence, and returns whether it passed. Prints a failure, and the shortest sequence that fails alike.
-fn passes(name: &str, actions: &[Action]) -> bool {
-    println!("{name}: {}", json!(actions));
-    let start = Instant::now();
-    let Err((played, failure)) = play::run(actions) else {
-        println!("{name} passed after {} s", start.elapsed().as_secs());
-        return true;
-    };
-    println!("{name} failed after {} s: {failure}", start.elapsed().as_secs());
-    let deadline = Instant::now() + Duration::from_mins(setting("SHRINK_MINUTES").unwrap_or(8));
-    let shortest = shrink::shrink(actions[..played].to_vec(), |candidate| {
+/// Leaves out actions while the sequence still has this kind of failure.
+fn shortest_sequence(actions: &[Action], kind: Kind) -> Vec<Action> {
+    let deadline = Instant::now() + SHRINK_TIME;
+    shrink::shrink(actions.to_vec(), |candidate| {
         if Instant::now() >= deadline {
             return None;
         }
-        println!("{name}: trying {}", json!(candidate));
-        play::run(candidate)
-            .err()
-            .filter(|(_, other)| other.kind == failure.kind)
-            .map(|(played, _)| played)
-    });
-    println!("{name}: shortest sequence for {:?}: QUORATE_ADMIN_ACTIONS='{}'", failure.kind, json!(shortest));
-    false
+
+        println!("trying {candidate:?}");
+        let (played, failure) = play::run(candidate).err()?;
+        (failure.kind == kind).then_some(played)
+    })
 }
 
-fn seed_passes(seed: u64) -> bool {
-    passes(&format!("seed {seed}"), &actions::draw(seed, setting("LENGTH").unwrap_or(12)))
-}
-
-/// Plays what the environment selects, or else a new seed.
-#[tag(gate, root)]
-#[test]
-fn selected_seeds() {
-    if let Some(actions) = setting::<Vec<Action>>("ACTIONS") {
-        return assert!(passes("the given sequence", &actions));
+fn assert_passes(actions: &[Action]) {
+    if let Err((played, failure)) = play::run(actions) {
+        panic!("{:?} failed: {failure}", &actions[..played]);
     }
-    let deadline = Instant::now() + Duration::from_mins(setting("MINUTES").unwrap_or(0));
-    let first = setting("SEED").unwrap_or_else(|| fastrand::u64(..1_000_000));
-    let count = setting("SEEDS").unwrap_or(1);
-    let seeds = (first..).take_while(|seed| seed - first < count || Instant::now() < deadline);
-    let failed: Vec<_> = seeds.filter(|seed| !seed_passes(*seed)).collect();
-    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
 }
 
-#[tag(soak, root)]
+#[tag(soak, go_tools)]
 #[test]
 fn seed_2() {
-    assert!(seed_passes(2));
+    assert_passes(&actions::draw(2));
 }
 
-#[tag(soak, root)]
+#[tag(soak, go_tools)]
 #[test]
 fn seed_9() {
-    assert!(seed_passes(9));
+    assert_passes(&actions::draw(9));
 }
 
-#[tag(soak, root)]
+/// Has a disk rollback, a full store, a total loss and an undo.
+#[tag(gate, root, go_tools, slow)]
 #[test]
 fn seed_11() {
-    assert!(seed_passes(11));
+    assert_passes(&actions::draw(11));
 }
 
-/// Plays actions after a first backup.
+/// Creates a cluster with these edits, and plays the actions after a first backup.
 fn play_after_backup(edits: &[Edit], actions: &[Action]) {
     let mut all = Vec::from_iter(edits.iter().copied().map(Action::Set));
     all.extend([Action::Write(5), Action::Backup]);
     all.extend(actions);
-    assert!(passes("the sequence", &all));
+    assert_passes(&all);
 }
 
-#[tag(soak, root)]
+#[tag(gate, go_tools)]
 #[test]
 fn a_staging_cluster_of_the_same_name() {
     play_after_backup(&[], &[Action::RefreshStaging]);
 }
 
-#[tag(soak, root)]
+#[tag(gate, go_tools, slow)]
 #[test]
 fn a_store_whose_requests_fail() {
     play_after_backup(&[], &[Action::BootstrapFromFailingStore]);
 }
 
-#[tag(soak, root)]
+/// The start of seed 100085. As in seed 96603, etcd is newer than 3.5, so a new member gets a snapshot instead of the
+/// raft log.
+#[tag(gate, go_tools)]
 #[test]
 fn a_corrupt_member() {
-    // After an upgrade, a new member gets a snapshot instead of the raft log.
-    play_after_backup(&[Edit::ChangeLog(true), Edit::Upgrade], &[Action::Corrupt]);
+    let edits = [Edit::ChangeLog(true), Edit::Tls(Tls::ServerOnly), Edit::Encryption(Some(0)), Edit::Upgrade];
+    play_after_backup(&edits, &[Action::Corrupt]);
 }
 
-#[tag(soak, root)]
+#[tag(gate, go_tools, slow)]
 #[test]
 fn changes_of_users_and_cas() {
     let edits = [Edit::ChangeLog(true), Edit::Auth(true), Edit::Tls(Tls::Mutual), Edit::Encryption(Some(0))];
@@ -164,4 +137,17 @@ fn changes_of_users_and_cas() {
         &edits,
         &[Action::Set(Edit::SecondUser(true)), Action::Backup, Action::RotateCertificates],
     );
+}
+
+/// From seed 7006. The drill's revision bump must not count as writes, or password clients hang after the restore.
+#[tag(gate, go_tools, slow)]
+#[test]
+fn a_restore_after_a_drill() {
+    let actions = [
+        Action::Drill { at: Target::Latest, marked: false },
+        Action::Write(5),
+        Action::Backup,
+        Action::Restore { at: Target::Latest, stopped: false },
+    ];
+    play_after_backup(&[Edit::Tls(Tls::ServerOnly), Edit::Upgrade], &actions);
 }

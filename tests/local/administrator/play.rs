@@ -31,8 +31,6 @@ pub struct Administrator {
     pub cluster_ids: Vec<String>,
     /// The long-running client of each user.
     pub running: BTreeMap<&'static str, Caller>,
-    /// Whether the binary has `--drill` and `--supersede`.
-    pub declares_intent: bool,
     /// The files with the private keys, and the public keys.
     pub keys: [(String, String); 2],
     /// The manifest, the model's state and the cluster ID of the disk image.
@@ -101,14 +99,12 @@ impl Administrator {
         let mut production =
             Site::new(Manifest { store: Some(safe.path().join("store")), ..Manifest::default() });
         production.up.environment.extend(clock.iter().flat_map(Clock::environment));
-        let declares_intent = production.run(&["restore", "--help"]).stdout.contains("--supersede");
 
         Self {
             production,
             model: Model::default(),
             cluster_ids: Vec::new(),
             running: BTreeMap::new(),
-            declares_intent,
             keys,
             disk: None,
             counter: 0,

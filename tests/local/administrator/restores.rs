@@ -90,9 +90,7 @@ impl Administrator {
         let store = self.safe("store");
         let port = site.up.port.to_string();
         let mut flags = vec!["--from", store.to_str().unwrap(), "--port", &port];
-        if self.declares_intent {
-            flags.extend(intent);
-        }
+        flags.extend(intent);
         self.restore(site, meant, ambiguous, &flags)
     }
 
@@ -126,7 +124,7 @@ impl Administrator {
 
         site.start()?;
         self.identify(&meant, &site.settle()?.1, &outcome)?;
-        self.model.has_competitor |= !(marked && self.declares_intent);
+        self.model.has_competitor |= !marked;
         write_and_back_up(&mut site, "drill")
     }
 
@@ -213,13 +211,12 @@ impl Administrator {
 
     /// A cluster follows its own history, if the store knows the cluster.
     fn is_ambiguous_in_place(&self) -> bool {
-        self.model.in_doubt || (self.model.has_competitor && !self.declares_intent)
+        self.model.in_doubt
     }
 
     fn replaced(&mut self, revision: i64, data: Data) -> Checked {
         let seen = self.model.now().revision;
-        // A release that records no restores cannot know of a cluster that never reached the store.
-        if revision <= seen && self.declares_intent {
+        if revision <= seen {
             return Kind::WrongData
                 .fail(format!("the cluster is at revision {revision}, but clients have seen {seen}"));
         }
@@ -309,7 +306,7 @@ impl Administrator {
         let index = self.identify(&meant, &data, &outcome.expect("a reachable state is restored"))?;
         self.model.abandon_after(index);
         // Production has now declared which history continues.
-        self.model.has_competitor = !self.declares_intent;
+        self.model.has_competitor = false;
         self.replaced(revision, data)
     }
 

@@ -118,9 +118,6 @@ impl Site {
     pub fn new(manifest: Manifest) -> Self {
         let mut up = Up::prepare(&binary(VERSIONS[0]), 3);
         up.others = VERSIONS[1..].iter().copied().map(binary).collect();
-        if let Some(program) = env::var_os("QUORATE_ADMIN_PROGRAM") {
-            up.quorate = program.into();
-        }
 
         let site = Self { up, manifest, ready: ClusterStatus::default(), admin: Caller::default() };
         site.write_manifest();
@@ -271,17 +268,18 @@ impl Site {
     }
 
     /// Follows docs/troubleshooting/data-inconsistency.md. Quorate may find the divergence first, and then takes the same
-    /// steps by itself.
+    /// steps by itself. The command then finds no such member, which is the only failure that is accepted.
     pub fn replace_corrupt(&mut self, name: &str) -> Checked {
         // A new member may copy the leader's database.
         self.move_leader(name)?;
 
-        let Err(failure) = self.succeed(&["replace", name, "--wait"]) else {
-            return Ok(());
-        };
-        let members = self.status().members;
-        let is_gone = !members.is_empty() && members.iter().all(|member| member.name != name);
-        if is_gone { self.settle().map(drop) } else { Err(failure) }
+        let outcome = self.run(&["replace", name, "--wait"]);
+        let was_replaced = outcome.transcript.contains(&format!("member {name} not found in"));
+        match outcome.code {
+            Some(0) => Ok(()),
+            Some(4) if was_replaced => self.settle().map(drop),
+            _ => Kind::Command.fail(outcome),
+        }
     }
 
     /// Transfers the leadership from this member to another, unless another member leads already.
