@@ -1,47 +1,72 @@
-//! The isolation table on hosts. [`super::systemd`] has the rows that depend on systemd, such as a share that is
-//! down at boot.
+//! [Isolation](quorate_test::scenario::isolation) on hosts. [`super::systemd`] has the faults that depend on systemd, such as
+//! a share that is down at boot.
 
 use quorate_test::{
     hosts::{Hosts, assert_refused},
     scenario::{
         USER,
         isolation::{
-            Cluster, Isolated, MISTYPED_KEY, enables_authentication_despite_a_long_password,
+            Cluster, Isolated, MISTYPED_KEY, PASSWORD, enables_authentication_despite_a_long_password,
             hosts::{HOSTS, manifest, set},
+            stores,
         },
     },
     tag,
 };
 
-quorate_test::test_isolation!(hosts());
-quorate_test::test_stores!(hosts());
-
-#[tag(gate)]
-#[test]
-fn a_new_cluster_enables_authentication_despite_a_password_that_is_too_long() {
-    enables_authentication_despite_a_long_password(hosts());
-}
-
 fn hosts() -> Hosts {
     Hosts::prepare(HOSTS.len())
 }
 
-fn restart_agents(hosts: &Hosts) {
-    HOSTS
-        .iter()
-        .for_each(|host| _ = hosts.sh(*host, "kill $(cat /run/quorate-agent.pid)"));
+#[tag(gate, slow)]
+#[test]
+fn faults_of_a_hook_a_password_the_backups_and_the_metrics() {
+    let mut cluster = Cluster::healthy(hosts());
+    refuses_mistyped_recipient(&cluster.platform);
+
+    install_hook(&cluster.platform, 7);
+    cluster.reports("HooksReady", "host2: ");
+    cluster.reports_long_password();
+
+    for name in ["HTTP_PROXY", "HTTPS_PROXY"] {
+        set(&cluster.platform, (name, "http://127.0.0.1:1"));
+    }
+    cluster.reports_broken_backups("{url: 's3://backups/etcd'}");
+
+    // This fault comes last, because the others need their metrics.
+    restart_agents_with_metrics_at(&cluster.platform, "9180");
+    cluster.reports("MetricsReady", "9180");
+
+    cluster.survives();
+
+    install_hook(&cluster.platform, 0);
+    restart_agents_with_metrics_at(&cluster.platform, "0.0.0.0:9180");
+    cluster.platform.store_password(PASSWORD);
+    cluster.recovers();
 }
 
-#[tag(gate)]
-#[test]
-fn a_mistyped_recipient_is_refused() {
-    let mut cluster = Cluster::healthy(hosts());
+fn refuses_mistyped_recipient(hosts: &Hosts) {
     let backup = format!(
         "backup: {{schedule: '@daily', store: {{url: /a}}, encryption: {{recipients: [{MISTYPED_KEY}]}}}}"
     );
-    let output = cluster.platform.apply(&manifest(&cluster.platform, &[&backup], ""), &[]);
+    let output = hosts.apply(&manifest(hosts, &[&backup], ""), &[]);
     assert_refused(&output, 3, "recipient 1");
-    cluster.survives();
+}
+
+/// Installs a hook for the user on host 2.
+fn install_hook(hosts: &Hosts, exit_code: u8) {
+    let hook = format!("/etc/quorate/hooks/{USER}");
+    let script = format!(
+        "umask 022; mkdir -p /etc/quorate/hooks; printf '#!/bin/sh\\nexit {exit_code}' >{hook}; chmod 755 {hook}"
+    );
+    hosts.sh(2, &script);
+}
+
+fn restart_agents_with_metrics_at(hosts: &Hosts, address: &str) {
+    set(hosts, ("QUORATE_HTTP", address));
+    for host in HOSTS {
+        hosts.sh(host, "kill $(cat /run/quorate-agent.pid)");
+    }
 }
 
 #[tag(gate)]
@@ -68,37 +93,24 @@ fn up_fails_for_a_new_store_that_an_agent_cannot_use() {
 
 #[tag(gate)]
 #[test]
-fn an_object_store_behind_a_proxy_that_is_down() {
-    let mut cluster = Cluster::healthy(hosts());
-    ["HTTP_PROXY", "HTTPS_PROXY"]
-        .iter()
-        .for_each(|name| set(&cluster.platform, (name, "http://127.0.0.1:1")));
-    cluster.edit_backup("schedule: '@daily', store: {url: 's3://backups/etcd'}");
-    cluster.reports("Recording", "").survives();
+fn a_new_cluster_enables_authentication_despite_a_password_that_is_too_long() {
+    enables_authentication_despite_a_long_password(hosts());
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
-fn a_metrics_address_that_is_invalid() {
-    let mut cluster = Cluster::healthy(hosts());
-    set(&cluster.platform, ("QUORATE_HTTP", "9180"));
-    restart_agents(&cluster.platform);
-    cluster.reports("MetricsReady", "9180").survives();
-    set(&cluster.platform, ("QUORATE_HTTP", "0.0.0.0:9180"));
-    restart_agents(&cluster.platform);
-    cluster.recovers();
+fn a_read_only_store() {
+    stores::a_read_only_store(hosts());
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
-fn a_hook_that_fails() {
-    let mut cluster = Cluster::healthy(hosts());
-    let hook = format!("/etc/quorate/hooks/{USER}");
-    let install = format!(
-        "umask 022; mkdir -p /etc/quorate/hooks; printf '#!/bin/sh\\nexit 7' >{hook}; chmod 755 {hook}"
-    );
-    cluster.platform.sh(2, &install);
-    cluster.reports("HooksReady", "host2: ").survives();
-    cluster.platform.sh(2, &format!("sed -i s/7/0/ {hook}"));
-    cluster.recovers();
+fn an_unreadable_and_then_slow_store() {
+    stores::an_unreadable_and_then_slow_store(hosts());
+}
+
+#[tag(soak)]
+#[test]
+fn a_store_with_a_copy_of_itself() {
+    stores::a_store_with_a_copy_of_itself(hosts());
 }

@@ -1,16 +1,21 @@
-//! The isolation table on Kubernetes.
+//! [Isolation](quorate_test::scenario::isolation) on Kubernetes, and the security settings, which fail closed instead.
 
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::ListParams;
+use quorate_plan::status::ClusterStatus;
 use quorate_test::{
     kubectl::{Namespace, TIMEOUT_FLAG},
     kubernetes::namespace::TestNamespace,
     scenario::isolation::{
-        Cluster, Isolated, MISTYPED_KEY, enables_authentication_despite_a_long_password,
+        Cluster, Isolated, MISTYPED_KEY, PASSWORD, enables_authentication_despite_a_long_password,
         kubernetes::{APPLY, endpoints},
+        stores,
     },
     tag,
 };
+use serde_json::json;
 
-pub fn kubernetes() -> TestNamespace {
+fn kubernetes() -> TestNamespace {
     TestNamespace::new("quorate-isolation")
 }
 
@@ -26,109 +31,155 @@ fn back_up(kubectl: &Namespace, name: &str, outcome: &str) {
     kubectl.must(&["wait", "etcdbackup", name, &format!("--for=condition={outcome}"), TIMEOUT_FLAG], "");
 }
 
+#[tag(slow)]
 #[test]
-fn a_mistyped_recipient_stops_only_the_backups() {
+fn a_mistyped_recipient_and_invalid_templates_stop_only_their_features() {
     let mut cluster = Cluster::healthy(kubernetes());
+    let pods = cluster.platform.pod_uids();
+
     // The API server checks the length of a key, but not its checksum.
-    cluster.edit_backup(&format!("schedule: '* * * * *', encryption: {{recipients: [{MISTYPED_KEY}q]}}"));
+    let backup =
+        cluster.backup(&format!("schedule: '* * * * *', encryption: {{recipients: [{MISTYPED_KEY}q]}}"));
+    cluster.edit(&[
+        &backup,
+        "podTemplate: {spec: {nodeSelektor: {a: b}}}",
+        "services: {client: {spec: {tpye: NodePort}}}",
+        "bootstrap: {from: {store: {claimName: backups}, at: '2026-02-31T00:00:00Z'}}",
+    ]);
     for condition in ["SpecApplied", "BackedUp", "Recording"] {
         cluster.reports(condition, "recipient 1");
     }
-    let kubectl = &cluster.survives().platform.kubectl;
+    for expected in ["nodeSelektor", "tpye", "spec.bootstrap.from.at"] {
+        cluster.reports("SpecApplied", expected);
+    }
+
+    cluster.platform.kubectl.must(&["delete", "service", "demo"], "");
+    cluster.wait("the Service is recreated", |_| endpoints(&cluster.platform) == 3);
+    assert_eq!(cluster.platform.pod_uids(), pods, "a member was restarted");
+
+    cluster.survives();
+
+    let kubectl = &cluster.platform.kubectl;
     back_up(kubectl, "refused", "Failed");
     assert_eq!(kubectl.must(&["get", "pods", "--selector=quorate.dev/records", "--output=name"], ""), "");
-    // `BackedUp` reports the failed backup until a later backup succeeds.
-    cluster
-        .edit(&[], "")
-        .wait("the spec is applied", |status| status.is("SpecApplied") && status.is("Ready"));
+
+    recovers_with_a_backup(&mut cluster);
+}
+
+/// `BackedUp` reports a failed backup until a later backup succeeds.
+fn recovers_with_a_backup(cluster: &mut Cluster<TestNamespace>) {
+    cluster.edit(&[]);
+    cluster.wait("the spec is applied", |status| status.is("SpecApplied") && status.is("Ready"));
+
     back_up(&cluster.platform.kubectl, "taken", "Complete");
     cluster.recovers();
 }
 
-quorate_test::test_isolation!(kubernetes());
-quorate_test::test_stores!(kubernetes());
+#[tag(gate, slow)]
+#[test]
+fn faults_of_a_password_the_backups_and_the_peer_service() {
+    let mut cluster = Cluster::healthy(kubernetes());
+    reports_invalid_backup_template(&mut cluster);
 
-#[tag(gate)]
+    cluster.platform.kubectl.must(&["delete", "secret", "own"], "");
+    cluster.reports("AuthReady", "cannot read the passwords").serves();
+    cluster.reports_long_password().stops_reporting("AuthReady");
+    cluster.reports_broken_backups("{url: 's3://backups/etcd', secretName: away}");
+
+    cluster.survives();
+
+    cluster.platform.store_password(PASSWORD);
+    recovers_with_a_backup(&mut cluster);
+
+    stays_in_service_without_reconciliation(&mut cluster);
+}
+
+/// The template stops the backups as a mistyped recipient does, whose test also restarts the members.
+fn reports_invalid_backup_template(cluster: &mut Cluster<TestNamespace>) {
+    cluster
+        .edit_backup("schedule: '@daily', podTemplate: {spec: {nodeSelektor: {a: b}}}")
+        .reports("BackedUp", "nodeSelektor")
+        .reports("Recording", "nodeSelektor")
+        .recovers();
+}
+
+/// The operator must not change a peer Service that another object controls, so each reconcile pass fails.
+fn stays_in_service_without_reconciliation(cluster: &mut Cluster<TestNamespace>) {
+    let kubectl = &cluster.platform.kubectl;
+    let uid = kubectl.must(&["get", "secret", "own", "--output=jsonpath={.metadata.uid}"], "");
+    let owner =
+        json!({ "apiVersion": "v1", "kind": "Secret", "name": "own", "uid": uid, "controller": true });
+    let patch = json!({ "metadata": { "ownerReferences": [owner] } }).to_string();
+    kubectl.must(&["patch", "service", "demo-peers", "--type=merge", "--patch", &patch], "");
+
+    cluster.reports("Ready", "Service demo-peers").survives_restarts();
+}
+
+#[tag(soak)]
 #[test]
 fn a_new_cluster_enables_authentication_despite_a_password_that_is_too_long() {
     enables_authentication_despite_a_long_password(kubernetes());
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
-fn an_object_store_that_is_down() {
-    let mut cluster = Cluster::healthy(kubernetes());
-    cluster.edit_backup("schedule: '@daily', store: {url: 's3://backups/etcd', secretName: away}");
-    cluster.reports("Recording", "").survives();
+fn a_read_only_store() {
+    stores::a_read_only_store(kubernetes());
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
-fn a_backup_pod_template_that_is_invalid() {
-    let mut cluster = Cluster::healthy(kubernetes());
-    cluster.edit_backup("schedule: '@daily', podTemplate: {spec: {nodeSelektor: {a: b}}}");
-    cluster
-        .reports("BackedUp", "nodeSelektor")
-        .reports("Recording", "nodeSelektor")
-        .survives()
-        .recovers();
+fn an_unreadable_and_then_slow_store() {
+    stores::an_unreadable_and_then_slow_store(kubernetes());
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
-fn a_password_secret_that_is_missing() {
-    let mut cluster = Cluster::healthy(kubernetes());
-    cluster.platform.kubectl.must(&["delete", "secret", "own"], "");
-    cluster.reports("AuthReady", "cannot read the passwords").survives();
+fn a_store_with_a_copy_of_itself() {
+    stores::a_store_with_a_copy_of_itself(kubernetes());
 }
 
-#[tag(gate)]
-#[test]
-fn templates_and_a_bootstrap_source_that_are_invalid() {
-    let mut cluster = Cluster::healthy(kubernetes());
-    let pods = cluster.platform.pod_uids();
-    let fields = [
-        "podTemplate: {spec: {nodeSelektor: {a: b}}}",
-        "services: {client: {spec: {tpye: NodePort}}}",
-        "bootstrap: {from: {store: {claimName: backups}, at: '2026-02-31T00:00:00Z'}}",
-    ];
-    cluster.edit(&fields, "");
-    for expected in ["nodeSelektor", "tpye", "spec.bootstrap.from.at"] {
-        cluster.reports("SpecApplied", expected);
-    }
-    cluster.platform.kubectl.must(&["delete", "service", "demo"], "");
-    cluster.wait("the Service is recreated", |_| endpoints(&cluster.platform) == 3);
-    assert_eq!(cluster.platform.pod_uids(), pods, "a member was restarted");
-    cluster.survives().recovers();
-}
-
-#[tag(gate)]
-#[test]
-fn members_stay_in_service_while_the_cluster_cannot_be_reconciled() {
-    let mut cluster = Cluster::healthy(kubernetes());
-    // The operator must not change a peer Service that another object controls.
-    let kubectl = &cluster.platform.kubectl;
-    let uid = kubectl.must(&["get", "secret", "own", "--output=jsonpath={.metadata.uid}"], "");
-    let owner = serde_json::json!({ "apiVersion": "v1", "kind": "Secret", "name": "own", "uid": uid, "controller": true });
-    let patch = serde_json::json!({ "metadata": { "ownerReferences": [owner] } }).to_string();
-    kubectl.must(&["patch", "service", "demo-peers", "--type=merge", "--patch", &patch], "");
-    cluster.reports("Ready", "Service demo-peers").survives_restarts();
-}
-
-/// Applies a new cluster that must not serve, and waits until a condition says why.
-fn assert_fails_closed(namespace: &TestNamespace, spec: &str, expected: &str) {
+/// Applies a new cluster, and expects it not to serve until `is_final`, which must prove that the operator has gone as far as
+/// it ever would. A reconcile pass acts and sets the readiness gates before it publishes its status.
+fn assert_fails_closed(namespace: &TestNamespace, spec: &str, is_final: impl Fn(&ClusterStatus) -> bool) {
     namespace.apply("demo", &format!("size: 3\n{spec}"));
-    namespace.wait("demo", expected, |status| {
-        assert!(!status.is("Ready") && endpoints(namespace) == 0, "the cluster serves");
-        status.conditions.iter().any(|condition| condition.message.contains(expected))
+
+    namespace.wait("demo", "the operator can go no further", |status| {
+        assert!(!status.is("Ready"), "the cluster is ready");
+        assert!(!has_readiness_gate_set(namespace), "clients are routed to a member");
+        assert_eq!(endpoints(namespace), 0, "the client Service has endpoints");
+        is_final(status)
     });
+}
+
+/// A gate is set before the Service gets the endpoint.
+fn has_readiness_gate_set(namespace: &TestNamespace) -> bool {
+    let pods = namespace.wait_for(namespace.api::<Pod>().list(&ListParams::default())).unwrap();
+    pods.into_iter()
+        .filter_map(|pod| pod.status?.conditions)
+        .flatten()
+        .any(|condition| condition.type_ == "quorate.dev/in-service")
+}
+
+/// Returns whether the message of one condition has all these parts.
+fn has_message(status: &ClusterStatus, parts: &[&str]) -> bool {
+    status
+        .conditions
+        .iter()
+        .any(|condition| parts.iter().all(|part| condition.message.contains(part)))
 }
 
 #[tag(gate)]
 #[test]
 fn a_missing_certificate_fails_closed() {
+    let namespace = kubernetes();
     let tls = "tls: {client: {mode: Secret, secretName: missing}}";
-    assert_fails_closed(&kubernetes(), tls, "Secret missing is missing");
+
+    // The Secret is reported earlier, while the operator still creates the peer CA.
+    assert_fails_closed(&namespace, tls, |status| {
+        assert!(namespace.members().is_empty(), "a member was created");
+        has_message(status, &["cannot create members yet", "Secret missing is missing"])
+    });
 }
 
 #[tag(gate)]
@@ -137,7 +188,12 @@ fn a_bootstrap_source_that_is_down_fails_closed() {
     let mut namespace = kubernetes();
     namespace.prepare();
     let from = "bootstrap: {from: {store: {url: 's3://backups/etcd', secretName: away}, optional: true}}";
-    assert_fails_closed(&namespace, from, "127.0.0.1:1");
+
+    // The first member's guard gives this reason after an attempt has failed, which is when it would start empty.
+    assert_fails_closed(&namespace, from, |status| {
+        assert!(status.ready_members == 0 && status.cluster_id.is_none(), "an empty cluster has started");
+        has_message(status, &["cannot restore the backup", "127.0.0.1:1"])
+    });
 }
 
 #[tag(gate)]
@@ -147,14 +203,13 @@ fn authentication_that_cannot_be_enabled_fails_closed() {
     namespace
         .kubectl
         .must(&["create", "secret", "generic", "demo-login", "--from-literal=owner=another"], "");
-    assert_fails_closed(&namespace, "auth: {mode: Enabled}", "Secret demo-login");
-    namespace.wait("demo", "the members run", |status| status.ready_members == 3);
-    let gates = "--output=jsonpath={.items[*].status.conditions[?(@.type=='quorate.dev/in-service')].status}";
-    assert_eq!(
-        namespace.kubectl.must(&["get", "pods", gates], "").trim(),
-        "",
-        "clients are routed to a member"
-    );
+
+    // Only authentication keeps the members of a formed cluster out of the Service.
+    assert_fails_closed(&namespace, "auth: {mode: Enabled}", |status| {
+        let has_formed = status.cluster_id.is_some() && status.ready_members == 3;
+        has_formed && has_message(status, &["Secret demo-login"])
+    });
+
     namespace.kubectl.must(&["delete", "secret", "demo-login"], "");
     namespace
         .wait("demo", "the cluster serves", |status| status.is("AuthReady") && endpoints(&namespace) == 3);

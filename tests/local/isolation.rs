@@ -1,4 +1,4 @@
-//! The isolation table in local mode.
+//! [Isolation](quorate_test::scenario::isolation) in local mode.
 
 use std::{fs, net::TcpListener, os::unix::fs::PermissionsExt, path::Path};
 
@@ -10,6 +10,7 @@ use quorate_test::{
     scenario::isolation::{
         Cluster, Isolated, MISTYPED_KEY, PASSWORD, enables_authentication_despite_a_long_password,
         local::{metrics_address, start},
+        stores,
     },
     tag,
     up::Up,
@@ -18,12 +19,7 @@ use quorate_test::{
 /// The private key in age's own test vectors.
 const UNUSED_KEY: &str = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
 
-#[test]
-fn a_new_cluster_enables_authentication_despite_a_password_that_is_too_long() {
-    enables_authentication_despite_a_long_password(local());
-}
-
-pub fn local() -> Up {
+fn local() -> Up {
     Up::prepare(&binary(Minor::V3_6), 3)
 }
 
@@ -81,30 +77,107 @@ fn a_bootstrap_source_that_is_down_starts_no_empty_cluster() {
     assert_eq!(up.processes(), [0; 0]);
 }
 
-quorate_test::test_isolation!(local());
-quorate_test::test_stores!(local());
-
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
-fn a_manifest_that_cannot_be_parsed() {
-    let mut cluster = Cluster::healthy(local());
-    cluster.edit(&["etcd: {"], "").reports("SpecApplied", "cluster.yaml").survives();
-    cluster.wait("the change log continues", |status| status.is("Recording"));
+fn faults_of_the_proxy_a_password_file_the_backups_and_the_metrics() {
+    const STORE: &str = "{url: 's3://backups/etcd'}";
+
+    let mut up = local();
+    up.environment
+        .extend(["HTTP_PROXY", "HTTPS_PROXY"].map(|name| (name.into(), "http://127.0.0.1:1".into())));
+    let mut cluster = Cluster::healthy(up);
+
+    fs::remove_file(cluster.platform.dir().with_file_name("password")).unwrap();
+    cluster.reports("AuthReady", "cannot read the passwords");
+    cluster.reports_broken_backups(STORE);
+
+    // This fault comes last, because the others need their metrics.
+    let listener = take_metrics_port(&mut cluster.platform);
+    cluster.reports("MetricsReady", "in use");
+
+    cluster.survives();
+
+    drop(listener);
+    cluster.stops_reporting("MetricsReady");
+
+    // With a valid schedule, `BackedUp` reports the store.
+    cluster.edit_backup(&format!("schedule: '@daily', store: {STORE}"));
+    cluster.stops_reporting("BackedUp").reports("BackedUp", "");
+
+    cluster.platform.store_password(PASSWORD);
     cluster.recovers();
+    assert!(cluster.platform.metrics().is_some());
 }
 
-#[tag(gate)]
+/// Restarts `up` while the returned listener has the port of its metrics.
+fn take_metrics_port(up: &mut Up) -> TcpListener {
+    up.kill();
+    let listener = TcpListener::bind(metrics_address(up)).unwrap();
+    start(up);
+    listener
+}
+
+#[tag(gate, slow)]
 #[test]
-fn an_object_store_that_is_down() {
+fn a_long_password_an_unparsable_manifest_and_crashing_backups() {
     let mut cluster = Cluster::healthy(local());
-    cluster.edit_backup("schedule: '@daily', store: {url: 's3://backups/etcd'}");
-    cluster.reports("Recording", "").survives().reports("BackedUp", "").recovers();
+
+    cluster.reports_long_password();
+    cluster.edit(&["etcd: {"]).reports("SpecApplied", "cluster.yaml");
+
+    cluster.survives();
+    cluster.wait("the change log continues", |status| status.is("Recording"));
+
+    cluster.platform.store_password(PASSWORD);
+    cluster.recovers();
+
+    suspends_crashing_backups(&mut cluster);
 }
 
-#[tag(gate, ordinary_user)]
+/// Backups after which `up` keeps crashing are suspended, and resume without help.
+fn suspends_crashing_backups(cluster: &mut Cluster<Up>) {
+    // The first process may have run long enough for its crash not to count.
+    while !cluster.platform.log().contains("backups are suspended") {
+        start(&mut cluster.platform);
+        cluster.wait("the backups have started or are suspended", |status| {
+            status.condition("Recording").is_some_and(|item| item.status().is_some())
+        });
+    }
+
+    cluster
+        .reports("BackedUp", "crashed 3 times")
+        .reports("Recording", "crashed 3 times")
+        .recovers();
+}
+
+#[tag(gate, slow)]
+#[test]
+fn a_read_only_store() {
+    stores::a_read_only_store(local());
+}
+
+#[tag(gate, slow)]
+#[test]
+fn an_unreadable_and_then_slow_store() {
+    stores::an_unreadable_and_then_slow_store(local());
+}
+
+#[tag(soak)]
+#[test]
+fn a_store_with_a_copy_of_itself() {
+    stores::a_store_with_a_copy_of_itself(local());
+}
+
+#[tag(soak)]
+#[test]
+fn a_new_cluster_enables_authentication_despite_a_password_that_is_too_long() {
+    enables_authentication_despite_a_long_password(local());
+}
+
+#[tag(soak, ordinary_user)]
 #[test]
 fn a_read_only_store_is_reported_before_its_first_backup() {
-    let mut up = Up::prepare(&binary(Minor::V3_6), 3).without_root();
+    let mut up = local().without_root();
     let store = up.dir().with_file_name("store");
     fs::create_dir(&store).unwrap();
     fs::set_permissions(&store, fs::Permissions::from_mode(0o555)).unwrap();
@@ -121,53 +194,4 @@ fn a_read_only_store_is_reported_before_its_first_backup() {
     fs::set_permissions(&store, fs::Permissions::from_mode(0o777)).unwrap();
     up.wait("the report is cleared", SECONDS(120), |status| status.condition("BackedUp").is_none());
     assert_eq!(fs::read_dir(&store).unwrap().count(), 0);
-}
-
-#[tag(gate)]
-#[test]
-fn a_password_file_that_is_missing() {
-    let mut cluster = Cluster::healthy(local());
-    fs::remove_file(cluster.platform.dir().with_file_name("password")).unwrap();
-    cluster.reports("AuthReady", "cannot read the passwords").survives();
-    cluster.platform.store_password(PASSWORD);
-    cluster.recovers();
-}
-
-#[tag(gate)]
-#[test]
-fn a_metrics_port_that_is_taken() {
-    let mut cluster = Cluster::healthy(local());
-    cluster.platform.kill();
-    let other = TcpListener::bind(metrics_address(&cluster.platform)).unwrap();
-    start(&mut cluster.platform);
-    cluster.reports("MetricsReady", "in use").survives();
-    drop(other);
-    cluster.recovers();
-    assert!(cluster.platform.metrics().is_some());
-}
-
-#[tag(gate)]
-#[test]
-fn a_proxy_that_is_down() {
-    let mut up = local();
-    up.environment
-        .extend(["HTTP_PROXY", "HTTPS_PROXY"].map(|name| (name.into(), "http://127.0.0.1:1".into())));
-    Cluster::healthy(up).survives();
-}
-
-#[tag(gate)]
-#[test]
-fn backups_that_keep_crashing_are_suspended() {
-    let mut cluster = Cluster::healthy(local());
-    // The first process may have run long enough for its crash not to count.
-    while !cluster.platform.log().contains("backups are suspended") {
-        start(&mut cluster.platform);
-        cluster.wait("the backups have started or are suspended", |status| {
-            status.condition("Recording").is_some_and(|item| item.status().is_some())
-        });
-    }
-    cluster
-        .reports("BackedUp", "crashed 3 times")
-        .reports("Recording", "crashed 3 times")
-        .recovers();
 }

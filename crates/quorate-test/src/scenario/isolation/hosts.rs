@@ -1,4 +1,4 @@
-//! How the isolation table operates a cluster on hosts.
+//! How the isolation tests operate a cluster on hosts.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! How the isolation table operates a cluster on Kubernetes.
+//! How the isolation tests operate a cluster on Kubernetes.
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::ListParams;

@@ -1,4 +1,4 @@
-//! How the isolation table operates a cluster in local mode.
+//! How the isolation tests operate a cluster in local mode.
 
 use std::fs;
 

@@ -1,8 +1,10 @@
-//! The isolation table: each row breaks one optional field or outside dependency of a healthy cluster.
+//! Isolation: the failure of an optional field or an outside dependency stops nothing else.
 //!
-//! The cluster has TLS, authentication, continuous backup and a user with its own password. After the fault, a
-//! condition and its metric must report it. The members are then restarted one at a time and all at once, and one
-//! loses its data. Each time, all members must serve again, and the user must keep its password.
+//! The cluster has TLS, authentication, continuous backup and a user with its own password. A test adds one fault after
+//! another, and a condition and its metric must report each. With all faults in effect, the members are restarted one at a
+//! time and all at once, and one loses its data. Each time, all members must serve again, and the user must keep its password.
+//!
+//! Add a new fault to an existing test in `isolation.rs` of each platform, unless it would hide another fault's report.
 
 pub mod hosts;
 pub mod kubernetes;
@@ -25,7 +27,7 @@ pub const PASSWORD: &str = "a short password";
 /// An age recipient that lacks its last character.
 pub const MISTYPED_KEY: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8";
 
-/// What the table needs from a platform in addition to the scenario.
+/// What these tests need from a platform in addition to the scenario.
 pub trait Isolated: Platform {
     /// Prepares a working backup store and the metrics, and returns the value of `spec.backup.store`.
     fn prepare(&mut self) -> String;
@@ -56,11 +58,13 @@ pub trait Isolated: Platform {
     fn metrics(&self) -> Option<String>;
 }
 
-/// The cluster of one row.
+/// A cluster, and the faults that it must report.
 pub struct Cluster<P> {
     pub platform: P,
     store: String,
     password: String,
+    /// The manifests of the users besides [`USER`].
+    other_users: String,
     /// The conditions that must stay `False`, each with a part of its message.
     expected: Vec<(&'static str, &'static str)>,
 }
@@ -70,9 +74,10 @@ impl<P: Isolated> Cluster<P> {
     pub fn healthy(mut platform: P) -> Self {
         let store = platform.prepare();
         let password = platform.store_password(PASSWORD);
-        let mut cluster = Self { platform, store, password, expected: Vec::new() };
+        let mut cluster =
+            Self { platform, store, password, other_users: String::new(), expected: Vec::new() };
 
-        cluster.edit(&[], "");
+        cluster.edit(&[]);
         cluster.wait("the cluster is healthy", |status| {
             ["Ready", "AuthReady", "Recording", "BackedUp"]
                 .iter()
@@ -83,27 +88,50 @@ impl<P: Isolated> Cluster<P> {
         cluster
     }
 
-    /// Changes `spec.backup`, in which `fields` need not name the store.
-    pub fn edit_backup(&mut self, fields: &str) -> &mut Self {
+    /// Returns `spec.backup` with these `fields`, which need not name the store.
+    pub fn backup(&self, fields: &str) -> String {
         let store = if fields.contains("store: ") {
             String::new()
         } else {
             format!(", store: {}", self.store)
         };
-        self.edit(&[&format!("backup: {{continuous: true, {fields}{store}}}")], "")
+        format!("backup: {{continuous: true, {fields}{store}}}")
     }
 
-    /// Adds fields to the spec, and more users.
-    pub fn edit(&mut self, fields: &[&str], users: &str) -> &mut Self {
-        let backup = format!("backup: {{continuous: true, schedule: '0 0 29 2 *', store: {}}}", self.store);
+    /// Applies the healthy spec with another [`Self::backup`].
+    pub fn edit_backup(&mut self, fields: &str) -> &mut Self {
+        self.edit(&[&self.backup(fields)])
+    }
+
+    /// Applies the healthy spec with more fields.
+    pub fn edit(&mut self, fields: &[&str]) -> &mut Self {
+        let backup = self.backup("schedule: '0 0 29 2 *'");
         let mut spec = [&["tls: {}", "auth: {mode: Enabled}"], fields].concat();
         if !fields.iter().any(|field| field.starts_with("backup: ")) {
             spec.push(&backup);
         }
 
-        let users = users::app(USER, &format!("password: {}", self.password)) + users;
+        let users = users::app(USER, &format!("password: {}", self.password)) + &self.other_users;
         self.platform.edit(&spec, &users);
         self
+    }
+
+    /// Gives the user a password that etcd would refuse, and adds another user, so that Quorate has to change etcd's users.
+    pub fn reports_long_password(&mut self) -> &mut Self {
+        self.platform.store_password(&long_password());
+        self.other_users = users::user("other", "{prefix: /other/, may: Read}");
+
+        self.edit(&[]).reports("AuthReady", "at most 72 bytes")
+    }
+
+    /// Sets a schedule that is never due, and then also a `store` that is down. The schedule hides the store in `BackedUp`.
+    pub fn reports_broken_backups(&mut self, store: &str) -> &mut Self {
+        let schedule = "schedule: '0 25 * * *'";
+        self.edit_backup(schedule).reports("BackedUp", "spec.backup.schedule");
+        self.wait("the change log continues", |status| status.is("Recording"));
+
+        self.edit_backup(&format!("{schedule}, store: {store}"))
+            .reports("Recording", "")
     }
 
     /// Waits until a condition is `False` with `words` in its message, and its metric is 0.
@@ -122,6 +150,17 @@ impl<P: Isolated> Cluster<P> {
             });
         }
 
+        self
+    }
+
+    /// Waits until a condition no longer gives the cause that it has [reported](Self::reports).
+    pub fn stops_reporting(&mut self, condition: &str) -> &mut Self {
+        let index = self.expected.iter().position(|(kind, _)| *kind == condition);
+        let (_, words) = self.expected.remove(index.expect("the condition has reported a fault"));
+
+        self.wait(&format!("{condition} no longer reports {words:?}"), |status| {
+            !reports(status, condition, words)
+        });
         self
     }
 
@@ -165,7 +204,7 @@ impl<P: Isolated> Cluster<P> {
     /// Expects the cluster to become healthy once the spec is as it was.
     pub fn recovers(&mut self) {
         let reported = std::mem::take(&mut self.expected);
-        self.edit(&[], "").wait("the conditions are cleared", |status| {
+        self.edit(&[]).wait("the conditions are cleared", |status| {
             status.is("Ready")
                 && reported
                     .iter()
@@ -179,7 +218,7 @@ impl<P: Isolated> Cluster<P> {
     }
 
     /// Waits until three members are in service, and each serves the key to the user.
-    fn serves(&self) -> ClusterStatus {
+    pub fn serves(&self) -> ClusterStatus {
         eventually("all members serve", || {
             let status = self.wait("three members are in service, and the fault is reported", |status| {
                 status.members.len() == 3
@@ -196,11 +235,7 @@ impl<P: Isolated> Cluster<P> {
     }
 
     fn has_expected_conditions(&self, status: &ClusterStatus) -> bool {
-        self.expected.iter().all(|(kind, words)| {
-            status
-                .condition(kind)
-                .is_some_and(|condition| condition.is_false() && condition.message.contains(words))
-        })
+        self.expected.iter().all(|(kind, words)| reports(status, kind, words))
     }
 
     fn user(&self) -> Result<Login, String> {
@@ -209,6 +244,17 @@ impl<P: Isolated> Cluster<P> {
         assert_eq!(files["password"], PASSWORD, "the user's credentials have another password");
         Ok(login)
     }
+}
+
+/// Returns whether a condition is `False` with `words` in its message.
+fn reports(status: &ClusterStatus, kind: &str, words: &str) -> bool {
+    status
+        .condition(kind)
+        .is_some_and(|condition| condition.is_false() && condition.message.contains(words))
+}
+
+fn long_password() -> String {
+    "long".repeat(32)
 }
 
 fn is_zero_sample(line: &str, condition: &str) -> bool {
@@ -230,35 +276,10 @@ pub fn wait(
     })
 }
 
-/// Defines the rows that all platforms share, for the platform that `$platform` evaluates to.
-#[macro_export]
-macro_rules! test_isolation {
-    ($platform:expr) => {
-        #[test]
-        fn a_schedule_that_is_never_due() {
-            let mut cluster = $crate::scenario::isolation::Cluster::healthy($platform);
-            cluster
-                .edit_backup("schedule: '0 25 * * *'")
-                .reports("BackedUp", "spec.backup.schedule");
-            cluster.survives().recovers();
-        }
-
-        #[test]
-        fn a_password_that_is_too_long() {
-            let mut cluster = $crate::scenario::isolation::Cluster::healthy($platform);
-            cluster.platform.store_password(&"long".repeat(32));
-            let other = $crate::users::user("other", "{prefix: /other/, may: Read}");
-            cluster.edit(&[], &other).reports("AuthReady", "at most 72 bytes").survives();
-            cluster.platform.store_password($crate::scenario::isolation::PASSWORD);
-            cluster.recovers();
-        }
-    };
-}
-
 /// Creates a cluster with one user whose password etcd would refuse, and another user.
 pub fn enables_authentication_despite_a_long_password(mut platform: impl Isolated) {
     platform.prepare();
-    let password = platform.store_password(&"long".repeat(32));
+    let password = platform.store_password(&long_password());
     let users =
         users::app("a-first-user", &format!("password: {password}")) + &users::app(USER, "secret: {}");
     platform

@@ -13,7 +13,7 @@ use quorate_backup::{format::layout::BackupLocation, log::SegmentName};
 use quorate_plan::status::ClusterStatus;
 use serde_json::Value;
 
-use super::{Isolated, hosts::set, kubernetes::APPLY, scrape, wait};
+use super::{Isolated, hosts::set, kubernetes::APPLY, reports, scrape, wait};
 use crate::{
     bucket::{Bucket, Rejection},
     cloud::settings,
@@ -28,7 +28,7 @@ const URL: &str = "s3://backups/etcd";
 const DENIED: Rejection = (403, "AccessDenied", "Access Denied");
 const MEGABYTE: usize = 1_000_000;
 
-/// What the cases need from a platform in addition to the isolation table.
+/// What the cases need from a platform in addition to [`Isolated`].
 pub trait UsesBucket: Isolated {
     /// Returns the address at which the cluster reaches this machine.
     fn own_address(&self) -> IpAddr;
@@ -226,12 +226,6 @@ impl<P: UsesBucket> Recorded<P> {
     }
 }
 
-fn reports(status: &ClusterStatus, kind: &str, words: &str) -> bool {
-    status
-        .condition(kind)
-        .is_some_and(|condition| condition.is_false() && condition.message.contains(words))
-}
-
 pub fn a_read_only_store(platform: impl UsesBucket) {
     let mut cluster = Recorded::start(platform);
     let before = cluster.snapshots();
@@ -263,8 +257,29 @@ pub fn a_read_only_store(platform: impl UsesBucket) {
     assert_eq!(cluster.snapshots(), before + 1);
 }
 
-pub fn a_slow_store(platform: impl UsesBucket) {
+pub fn an_unreadable_and_then_slow_store(platform: impl UsesBucket) {
     let cluster = Recorded::start(platform);
+
+    reports_unreadable_store(&cluster);
+    reports_slow_store(&cluster);
+}
+
+/// Nothing counts as restorable while the store cannot be read.
+fn reports_unreadable_store(cluster: &Recorded<impl UsesBucket>) {
+    cluster.deny("GET");
+    cluster.platform.request_check();
+    let status = cluster.wait("the error is reported", |status| reports(status, "BackedUp", "AccessDenied"));
+    assert_eq!(status.backup.and_then(|backup| backup.restorable), None);
+    for verb in ["list", "verify"] {
+        assert_contains_all(&assert_exit_code(&cluster.backup_command(&[verb]), 1), &["AccessDenied"]);
+    }
+
+    cluster.deny("");
+    cluster.wait("the store is readable", |status| status.is("BackedUp") && status.is("Recording"));
+}
+
+/// The restorable range must not claim writes that are still on their way. The store must have a single range.
+fn reports_slow_store(cluster: &Recorded<impl UsesBucket>) {
     let before = cluster.snapshots();
 
     cluster.bucket.state().upload_rate = Some(400_000);
@@ -296,21 +311,6 @@ pub fn a_slow_store(platform: impl UsesBucket) {
     cluster.bucket.state().upload_rate = None;
     cluster.recovers_up_to(last);
     assert!(cluster.snapshots() <= before + 1);
-}
-
-pub fn an_unreadable_store(platform: impl UsesBucket) {
-    let cluster = Recorded::start(platform);
-
-    cluster.deny("GET");
-    cluster.platform.request_check();
-    let status = cluster.wait("the error is reported", |status| reports(status, "BackedUp", "AccessDenied"));
-    assert_eq!(status.backup.and_then(|backup| backup.restorable), None);
-    for verb in ["list", "verify"] {
-        assert_contains_all(&assert_exit_code(&cluster.backup_command(&[verb]), 1), &["AccessDenied"]);
-    }
-
-    cluster.deny("");
-    cluster.wait("the store is readable", |status| status.is("BackedUp") && status.is("Recording"));
 }
 
 /// A NAS shows its snapshots in such a directory.
@@ -351,18 +351,4 @@ pub fn a_store_with_a_copy_of_itself(platform: impl UsesBucket) {
         assert_contains_all(&refusal, &[&format!("in {original}"), &format!("in {copy}")]);
     }
     assert_contains_all(&succeeds(&cluster.direct(&["backup", "list", "--store", original])), &[&place]);
-}
-
-/// Defines the cases for the platform that `$platform` evaluates to.
-#[macro_export]
-macro_rules! test_stores {
-    ($platform:expr) => {
-        $crate::test_stores!($platform; a_read_only_store a_slow_store an_unreadable_store a_store_with_a_copy_of_itself);
-    };
-    ($platform:expr; $($case:ident)*) => {$(
-        #[test]
-        fn $case() {
-            $crate::scenario::isolation::stores::$case($platform);
-        }
-    )*};
 }
