@@ -27,6 +27,5 @@ mod release;
 mod robustness;
 mod runner;
 mod suites;
-mod sweep;
 mod workflows;
 mod workstation;

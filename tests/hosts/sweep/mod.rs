@@ -1,4 +1,4 @@
-//! A sample of the [sweep](quorate_test::sweep) on hosts. A fault of one member is on host 3.
+//! The [sweep](quorate_test::sweep) on hosts. A fault of one member is on host 3.
 
 mod members;
 
@@ -23,10 +23,21 @@ use crate::{
     tls::restricted_cas::{CONSTRAINED, intermediate_ca},
 };
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
-fn no_operation_makes_a_fault_worse() {
-    sweep::run::<Cluster>(Selection::Covering);
+fn chosen_cells() {
+    sweep::run::<Cluster>(Selection::Fixed(&[
+        Cell::new(Operation::RollingUpdate, Fault::PermissionDenied, Scope::One),
+        Cell::new(Operation::Move, Fault::FullDisk, Scope::All),
+        // `--wipe` once left the data of a member whose member.yaml was missing.
+        Cell::new(Operation::Uninstall, Fault::MissingFile, Scope::One),
+    ]));
+}
+
+#[tag(soak, seeded)]
+#[test]
+fn a_sample_of_cells() {
+    sweep::run::<Cluster>(Selection::Sample(6));
 }
 
 struct Cluster {

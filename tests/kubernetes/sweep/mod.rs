@@ -1,4 +1,4 @@
-//! A seeded sample of [`quorate_test::sweep`] against the installed operator.
+//! The [sweep](quorate_test::sweep) against the installed operator.
 //!
 //! All members share one node, so a machine that is down is a member whose processes are frozen. [`crate::nodes`]
 //! has real node failures.
@@ -42,10 +42,20 @@ const TIMED_OUT: i32 = 5;
 /// The number of volumes that [`Volumes`] deletes.
 const MAX_VOLUMES: usize = 9;
 
-#[tag(gate, root)]
+#[tag(gate, root, slow)]
 #[test]
-fn a_sample_of_operations_under_lasting_faults() {
-    sweep::run::<Cluster>(Selection::Covering);
+fn chosen_cells() {
+    sweep::run::<Cluster>(Selection::Fixed(&[
+        Cell::new(Operation::RollingUpdate, Fault::AdmissionRefusal, Scope::One),
+        // The members once stayed down after the advice for read-only volumes had been followed.
+        Cell::new(Operation::Move, Fault::ReadOnlyDisk, Scope::All),
+    ]));
+}
+
+#[tag(soak, root, seeded)]
+#[test]
+fn a_sample_of_cells() {
+    sweep::run::<Cluster>(Selection::Sample(6));
 }
 
 struct Cluster {

@@ -28,13 +28,28 @@ use self::machine::{Machine, with_private_mounts};
 
 #[tag(gate, root, heavy)]
 #[test]
-fn a_sample_of_operations_under_lasting_faults() {
-    with_private_mounts(|| sweep::run::<Local>(Selection::Covering));
+fn chosen_cells() {
+    let cells = [
+        // With failing disks under all members, the status once advised a replacement.
+        Cell::new(Operation::RollingUpdate, Fault::IoError, Scope::All),
+        Cell::new(Operation::Move, Fault::FullDisk, Scope::One),
+        Cell::new(Operation::ScaleOut, Fault::PermissionDenied, Scope::One),
+        Cell::new(Operation::ScaleIn, Fault::MachineDown, Scope::One),
+        Cell::new(Operation::CertificateChange, Fault::TruncatedDatabase, Scope::One),
+        Cell::new(Operation::Restore, Fault::ReadOnlyDisk, Scope::All),
+    ];
+    with_private_mounts(|| sweep::run::<Local>(Selection::Fixed(&cells)));
+}
+
+#[tag(soak, root, heavy, seeded)]
+#[test]
+fn a_sample_of_cells() {
+    with_private_mounts(|| sweep::run::<Local>(Selection::Sample(10)));
 }
 
 #[tag(soak, root, heavy)]
 #[test]
-fn no_fault_makes_an_operation_do_damage() {
+fn every_cell() {
     with_private_mounts(|| sweep::run::<Local>(Selection::All));
 }
 

@@ -38,81 +38,100 @@ fn wait_for_replacement(up: &Up, member: &str) {
 
 #[tag(gate, root)]
 #[test]
-fn unreadable_data_is_kept_while_the_other_members_are_managed() {
+fn damaged_data_is_replaced_and_unreadable_data_is_kept() {
     with_cluster(|machine| {
-        let names = machine.up.names();
-        for path in ["data", "data/member/snap/db", ""] {
-            let (up, member) = (&machine.up, machine.up.follower());
-            let other = up.followers().pop().unwrap();
-            damage(machine, &member, &format!("chmod 0 $m/{path}"));
-            wait_for(up, "Permission denied");
-            let pid = up.member_pid(&other);
-            up.signal_member(&other, Signal::KILL);
-            up.wait("a restart", HANG_TIMEOUT, |status| {
-                up.member_pid(&other) != pid && status.ready_members == 2
-            });
-            machine.sh(&format!("chmod 700 cluster/members/{member}/{path}"));
-            up.wait_ready(3);
-            assert_eq!(up.names(), names);
-        }
+        replaces_stale_and_truncated_databases(machine);
+        keeps_unreadable_data(machine);
     });
 }
 
-#[tag(gate, root)]
-#[test]
-fn a_stale_or_truncated_database_is_named_and_replaced() {
-    with_cluster(|machine| {
-        let (up, member) = (&machine.up, machine.up.follower());
-        damage(machine, &member, "cp $m/data/member/snap/db stale");
-        let etcdctl = Etcdctl::new(&up.binary, &[up.member(&member).unwrap().client_url], "");
-        let snapshots = || machine.read(&member, "etcd.log").matches("saved snapshot").count();
-        let before = snapshots();
-        wait_until("newer raft snapshots", || {
-            etcdctl.command("put a b").output().is_ok() && snapshots() > before + 1
-        });
-        damage(machine, &member, "cp stale $m/data/member/snap/db");
-        wait_for_replacement(up, &member);
-        assert_contains_all(&up.log(), &["older than its raft snapshot", "found damaged data"]);
+/// The log must name each kind of damage.
+fn replaces_stale_and_truncated_databases(machine: &Machine) {
+    let up = &machine.up;
+    let member = up.follower();
+    damage(machine, &member, "cp $m/data/member/snap/db stale");
 
+    let etcdctl = Etcdctl::new(&up.binary, &[up.member(&member).unwrap().client_url], "");
+    let snapshots = || machine.read(&member, "etcd.log").matches("saved snapshot").count();
+    let before = snapshots();
+    wait_until("newer raft snapshots", || {
+        etcdctl.command("put a b").output().is_ok() && snapshots() > before + 1
+    });
+
+    damage(machine, &member, "cp stale $m/data/member/snap/db");
+    wait_for_replacement(up, &member);
+    assert_contains_all(&up.log(), &["older than its raft snapshot", "found damaged data"]);
+
+    let member = up.follower();
+    damage(machine, &member, "truncate -s 8192 $m/data/member/snap/db");
+    wait_for_replacement(up, &member);
+    assert_contains_all(&up.log(), &["its database file is truncated", "SIGBUS"]);
+}
+
+/// Quorate must still restart the other members.
+fn keeps_unreadable_data(machine: &Machine) {
+    let up = &machine.up;
+    let names = up.names();
+
+    for path in ["data", "data/member/snap/db", ""] {
         let member = up.follower();
-        damage(machine, &member, "truncate -s 8192 $m/data/member/snap/db");
-        wait_for_replacement(up, &member);
-        assert_contains_all(&up.log(), &["its database file is truncated", "SIGBUS"]);
-    });
+        let other = up.followers().pop().unwrap();
+        damage(machine, &member, &format!("chmod 0 $m/{path}"));
+        wait_for(up, "Permission denied");
+
+        let pid = up.member_pid(&other);
+        up.signal_member(&other, Signal::KILL);
+        up.wait("a restart", HANG_TIMEOUT, |status| {
+            up.member_pid(&other) != pid && status.ready_members == 2
+        });
+
+        machine.sh(&format!("chmod 700 cluster/members/{member}/{path}"));
+        up.wait_ready(3);
+        assert_eq!(up.names(), names);
+    }
 }
 
 #[tag(gate, root)]
 #[test]
-fn a_restore_that_up_could_not_use_stops_no_member() {
+fn a_refused_restore_or_recovery_destroys_nothing() {
     with_cluster(|machine| {
-        const RESTORE: &str = "restore --from $PWD/store --yes --timeout 180 --etcd programs/etcd";
-        let processes = machine.up.processes();
-        machine.run("backup --to $PWD/store", true).unwrap();
-        for command in [RESTORE, "recover --yes", "up"] {
-            assert_contains_all(&machine.run(command, true).unwrap_err(), &["as that user"]);
-        }
-        machine.sh("! find cluster -user 0 ! -name cluster.yaml | grep .");
-        machine.sh("rm bin/etcd");
-        assert_contains_all(&machine.run(RESTORE, false).unwrap_err(), &["keeps its data", "no etcd binary"]);
-        assert!(!machine.up.dir().join("restore.request").exists());
-        assert_eq!(machine.up.processes(), processes);
+        refuses_restore_that_up_could_not_use(machine);
+        refuses_to_skip_unreadable_survivor(machine);
     });
 }
 
-#[tag(gate, root)]
-#[test]
-fn a_recovery_does_not_skip_an_unreadable_survivor() {
-    with_cluster(|machine| {
-        let names = machine.up.names();
-        machine.up.interrupt();
-        names[1..].iter().for_each(|name| machine.up.delete_data(name));
-        machine.while_stopped(&names[0], "chmod 0 $m/data");
-        let refusal = machine.run("recover --yes", false).unwrap_err();
-        assert_contains_all(&refusal, &["may have the most recent data", "Permission denied"]);
-    });
+/// No member may be stopped for a restore by another user, or without an etcd binary.
+fn refuses_restore_that_up_could_not_use(machine: &Machine) {
+    const RESTORE: &str = "restore --from $PWD/store --yes --timeout 180 --etcd programs/etcd";
+    let processes = machine.up.processes();
+    machine.run("backup --to $PWD/store", true).unwrap();
+
+    for command in [RESTORE, "recover --yes", "up"] {
+        assert_contains_all(&machine.run(command, true).unwrap_err(), &["as that user"]);
+    }
+    machine.sh("! find cluster -user 0 ! -name cluster.yaml | grep .");
+
+    machine.sh("mv bin/etcd bin/lost");
+    assert_contains_all(&machine.run(RESTORE, false).unwrap_err(), &["keeps its data", "no etcd binary"]);
+    assert!(!machine.up.dir().join("restore.request").exists());
+    assert_eq!(machine.up.processes(), processes);
+
+    machine.sh("mv bin/lost bin/etcd");
 }
 
-#[tag(gate, root)]
+/// A majority has lost its data, and the only copy cannot be read.
+fn refuses_to_skip_unreadable_survivor(machine: &mut Machine) {
+    let names = machine.up.names();
+    machine.up.interrupt();
+    names[1..].iter().for_each(|name| machine.up.delete_data(name));
+    machine.while_stopped(&names[0], "chmod 0 $m/data");
+
+    let refusal = machine.run("recover --yes", false).unwrap_err();
+    assert_contains_all(&refusal, &["may have the most recent data", "Permission denied"]);
+    assert!(machine.up.member_dir(&names[0]).join("data/member/snap/db").exists(), "the last copy is gone");
+}
+
+#[tag(soak, root)]
 #[test]
 fn a_repair_that_does_not_help_backs_off_and_keeps_the_evidence() {
     with_cluster(|machine| {

@@ -3,18 +3,15 @@
 //! | Variable | Meaning |
 //! | --- | --- |
 //! | `QUORATE_SWEEP_CELLS` | The cells to run instead of the selection, such as `Move/FullDisk/One,IoError`. `One,All` runs every cell. |
-//! | `QUORATE_SWEEP_SEED` | The seed that selects and orders the cells. The default is random. |
 //! | `QUORATE_BENCH_PROGRAM` | Another build of `quorate`. |
 
 mod checks;
 pub mod probes;
-mod selection;
 mod table;
 
 use std::{
     any::Any,
     collections::{BTreeMap, BTreeSet},
-    hash::{BuildHasher, RandomState},
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     sync::Mutex,
     thread,
@@ -25,17 +22,17 @@ use quorate_plan::status::ClusterStatus;
 
 pub use self::{
     checks::{Member, Observation, State},
-    selection::covering,
     table::{Cell, Fault, Operation, Scope},
 };
-use crate::MILLIS;
+use crate::{MILLIS, seed};
 
 /// Which of a platform's cells run.
 #[derive(Debug, Clone, Copy)]
-pub enum Selection {
+pub enum Selection<'c> {
+    Fixed(&'c [Cell]),
+    /// This many cells, which [`seed`] chooses.
+    Sample(usize),
     All,
-    /// Every operation and every fault at least once. See [`covering`].
-    Covering,
 }
 
 /// The cluster of one cell. Dropping it removes the fault and the cluster.
@@ -87,46 +84,55 @@ pub fn messages(status: &ClusterStatus) -> String {
 }
 
 /// Runs the selected cells. Panics at the end if any cell has failed.
-pub fn run<S: Subject>(selection: Selection) {
-    let seed = match std::env::var("QUORATE_SWEEP_SEED") {
-        Ok(text) => text.parse::<u64>().expect("QUORATE_SWEEP_SEED is a number"),
-        Err(_) => RandomState::new().hash_one(0_u8) % 1_000_000,
-    };
-    let cells = select_cells::<S>(selection, seed);
+pub fn run<S: Subject>(selection: Selection<'_>) {
+    let cells = select_cells::<S>(selection);
     assert!(!cells.is_empty(), "no cell is selected");
-    println!("QUORATE_SWEEP_SEED={seed}: {}", Vec::from_iter(cells.iter().map(Cell::to_string)).join(","));
+    println!("cells: {}", Vec::from_iter(cells.iter().map(Cell::to_string)).join(","));
 
     let failed = run_cells::<S>(&cells);
-    println!("{} of {} cells passed with seed {seed}", cells.len() - failed.len(), cells.len());
-    assert!(
-        failed.is_empty(),
-        "repeat the run with QUORATE_SWEEP_SEED={seed}, or the failed cells with QUORATE_SWEEP_CELLS={}",
-        failed.join(",")
-    );
+    println!("{} of {} cells passed", cells.len() - failed.len(), cells.len());
+    assert!(failed.is_empty(), "repeat the failed cells with QUORATE_SWEEP_CELLS={}", failed.join(","));
 }
 
-fn select_cells<S: Subject>(selection: Selection, seed: u64) -> Vec<Cell> {
-    let mut cells = Vec::new();
-    let mut excluded = BTreeMap::<_, usize>::new();
-    for cell in Cell::shuffled(seed) {
-        match S::exclusion(cell) {
-            Some(reason) => *excluded.entry(reason).or_default() += 1,
-            None => cells.push(cell),
-        }
-    }
-    for (reason, count) in excluded {
-        println!("excluded {count} cells: {reason}");
-    }
-
+fn select_cells<S: Subject>(selection: Selection<'_>) -> Vec<Cell> {
+    let mut cells = applicable_cells::<S>();
     if let Ok(patterns) = std::env::var("QUORATE_SWEEP_CELLS") {
         cells.retain(|cell| cell.matches(&patterns));
         return cells;
     }
 
     match selection {
-        Selection::Covering => covering(seed, |cell| S::exclusion(cell).is_none()),
+        Selection::Fixed(fixed) => {
+            for cell in fixed {
+                assert_eq!(S::exclusion(*cell), None, "{cell} is excluded");
+            }
+            fixed.to_vec()
+        }
+        Selection::Sample(count) => {
+            cells.sort_by_cached_key(|cell| cell.rank(seed()));
+            cells.truncate(count);
+            cells
+        }
         Selection::All => cells,
     }
+}
+
+/// Returns the cells that a platform does not exclude, and prints why it excludes the others.
+fn applicable_cells<S: Subject>() -> Vec<Cell> {
+    let mut cells = Vec::new();
+    let mut excluded = BTreeMap::<_, usize>::new();
+    for cell in Cell::all() {
+        match S::exclusion(cell) {
+            Some(reason) => *excluded.entry(reason).or_default() += 1,
+            None => cells.push(cell),
+        }
+    }
+
+    for (reason, count) in excluded {
+        println!("excluded {count} cells: {reason}");
+    }
+
+    cells
 }
 
 /// Runs cells in parallel, and returns the names of those that failed.
@@ -161,7 +167,7 @@ fn panic_message(panic: &(dyn Any + Send)) -> &str {
 }
 
 /// Runs one cell, and panics if it fails.
-pub fn run_cell<S: Subject>(cell: Cell) {
+fn run_cell<S: Subject>(cell: Cell) {
     let start = Instant::now();
     let mut run = Run { cell, subject: S::set_up(cell), last: Observation::default(), copies: Vec::new() };
     match catch_unwind(AssertUnwindSafe(|| run.phases())) {

@@ -65,8 +65,11 @@ impl fmt::Display for Cell {
 }
 
 impl Cell {
-    /// Returns all cells, in an order that depends only on `seed`.
-    pub fn shuffled(seed: u64) -> Vec<Self> {
+    pub const fn new(operation: Operation, fault: Fault, scope: Scope) -> Self {
+        Self { operation, fault, scope }
+    }
+
+    pub(super) fn all() -> Vec<Self> {
         use {Fault::*, Operation::*};
 
         let operations = [
@@ -100,10 +103,12 @@ impl Cell {
             }
         }
 
-        cells.sort_by_cached_key(|cell| {
-            digest(&SHA256, format!("{seed} {cell}").as_bytes()).as_ref().to_vec()
-        });
         cells
+    }
+
+    /// Returns a key that sorts the cells into a random order, which depends only on `seed`.
+    pub(super) fn rank(self, seed: u64) -> Vec<u8> {
+        digest(&SHA256, format!("{seed} {self}").as_bytes()).as_ref().to_vec()
     }
 
     /// Returns whether the cell has all parts of one of the patterns, as in `Move/One,IoError`.
