@@ -6,12 +6,13 @@ use quorate_test::{
     tag,
 };
 
+#[tag(slow)]
 #[test]
 fn plain_text_with_passwords() {
     run(&mut Hosts::prepare(HOSTS), Setup { tls: false, auth: true });
 }
 
-#[tag(gate, alone)]
+#[tag(soak, alone)]
 #[test]
 fn tls_with_authentication_is_quiet() {
     run_alone(&mut Hosts::prepare(HOSTS));
@@ -23,13 +24,14 @@ fn tls_without_authentication() {
     run(&mut Hosts::prepare(HOSTS), Setup { tls: true, auth: false });
 }
 
-#[tag(gate)]
+/// This is also the gate's run with TLS and authentication.
+#[tag(gate, slow)]
 #[test]
 fn a_rejected_edit_reaches_no_member() {
     rejected_edit::run(&mut Hosts::prepare(HOSTS));
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_recovery_takes_nothing_unread_for_empty() {
     unread::run(&mut Hosts::prepare(HOSTS));

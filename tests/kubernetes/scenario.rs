@@ -6,13 +6,13 @@ use quorate_test::{
     tag,
 };
 
-#[tag(oldest)]
+#[tag(oldest, slow)]
 #[test]
 fn plain_text_with_passwords() {
     run(&mut TestNamespace::new("quorate-scenario"), Setup { tls: false, auth: true });
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_exit_code_tells_whether_the_change_is_in_effect() {
     let mut namespace = TestNamespace::new("quorate-exit-codes");
@@ -25,7 +25,7 @@ fn an_exit_code_tells_whether_the_change_is_in_effect() {
     });
 }
 
-#[tag(gate, alone)]
+#[tag(soak, alone)]
 #[test]
 fn tls_with_authentication_is_quiet() {
     run_alone(&mut TestNamespace::new("quorate-scenario"));
@@ -37,7 +37,8 @@ fn tls_without_authentication() {
     run(&mut TestNamespace::new("quorate-scenario"), Setup { tls: true, auth: false });
 }
 
-#[tag(gate)]
+/// This is also the gate's run with TLS and authentication.
+#[tag(gate, slow)]
 #[test]
 fn a_rejected_edit_reaches_no_member() {
     rejected_edit::run(&mut TestNamespace::new("quorate-rejected-edit"));

@@ -31,7 +31,7 @@ fn tls_without_authentication() {
     run(&mut Up::prepare(&binary(Minor::V3_6), 3).without_root(), Setup { tls: true, auth: false });
 }
 
-#[tag(gate, ordinary_user)]
+#[tag(soak, ordinary_user)]
 #[test]
 fn a_rejected_edit_reaches_no_member() {
     rejected_edit::run(&mut Up::prepare(&binary(Minor::V3_6), 3).without_root());

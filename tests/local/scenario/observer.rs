@@ -13,7 +13,7 @@ use quorate_test::{
 use quorate_util::files;
 use rustix::process::Signal;
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn plain_text_and_an_unreported_outage_are_found() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);

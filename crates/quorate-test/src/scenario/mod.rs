@@ -127,8 +127,7 @@ pub fn run(platform: &mut dyn Platform, setup: Setup) {
     run_steps(platform, &STEPS, setup, &[], Machine::Shared).assert_quiet();
 }
 
-/// Runs the scenario with TLS and authentication, and excuses no timeout or election. `.config/nextest.toml` must give the test
-/// the whole machine.
+/// Runs the scenario with TLS and authentication, and excuses no timeout or election. The test needs the tag `alone`.
 pub fn run_alone(platform: &mut dyn Platform) {
     run_steps(platform, &STEPS, Setup { tls: true, auth: true }, &[], Machine::Exclusive).assert_quiet();
 }
