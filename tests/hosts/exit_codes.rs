@@ -3,7 +3,7 @@
 use quorate_plan::version::Minor;
 use quorate_test::{etcd::binary, hosts::Hosts, scenario::exit_codes, tag};
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_exit_code_tells_whether_the_change_is_in_effect() {
     let (hosts, new) = (Hosts::prepare(4), binary(Minor::V3_7).version.to_string());

@@ -15,7 +15,7 @@ use quorate_test::{
 
 const STOP_AGENT: &str = "kill -STOP $(cat /run/quorate-agent.pid)";
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_report_has_no_secrets_and_survives_failures() {
     let hosts = Hosts::prepare(3);

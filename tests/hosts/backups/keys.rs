@@ -12,7 +12,7 @@ const KEYPAIR: (&str, &str) = (
     "age1t7rxyev2z3rw82stdlrrepyc39nvn86l5078zqkf5uasdy86jp6svpy7pa",
 );
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
     let hosts = Hosts::prepare(3);

@@ -45,7 +45,7 @@ fn look_up_a_deletion(hosts: &Hosts, terminal: &Terminal) {
     assert_eq!(terminal.sh("cat revisions").trim(), format!("{}", deleted["header"]["revision"]));
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn the_disk_test_prints_the_percentile_that_the_guide_names() {
     let output = Terminal::open(&[]).set("DIRECTORY", ".").run("guides/storage#test-a-disk");
@@ -57,7 +57,7 @@ fn the_disk_test_prints_the_percentile_that_the_guide_names() {
     );
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn the_credentials_of_a_compromised_host_stop_working() {
     let (hosts, terminal) = start(4);
@@ -76,7 +76,7 @@ fn the_credentials_of_a_compromised_host_stop_working() {
     terminal.sh(&format!("! {read}"));
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn reinstalled_hosts_are_restored_from_a_data_disk() {
     let (hosts, terminal) = start(3);

@@ -2,7 +2,7 @@
 
 use quorate_test::{hosts::Hosts, tag};
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn another_host_records_and_takes_extra_backups_when_the_leading_host_dies() {
     let (hosts, store) = (Hosts::prepare(3), "/var/lib/quorate/store");

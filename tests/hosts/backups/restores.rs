@@ -9,7 +9,7 @@ use quorate_test::{
 
 use crate::RATE;
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() {
     let hosts = Hosts::prepare(3);
@@ -52,7 +52,7 @@ fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() 
     assert_eq!(value(), "kept\n");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_encrypted_backup_restores_the_cas_and_the_login() {
     let hosts = Hosts::prepare(3);
@@ -104,7 +104,7 @@ fn an_encrypted_backup_restores_the_cas_and_the_login() {
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]).trim(), SECRET);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn the_writes_just_before_a_shutdown_are_restored() {
     let hosts = Hosts::prepare(3);
@@ -152,10 +152,17 @@ fn the_writes_just_before_a_shutdown_are_restored() {
     assert_eq!([&extras["lineage"]["parent"]["timeline"], &extras["lineage"]["replaces"]], [&former; 2]);
 }
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
-fn a_database_is_recovered_if_every_wal_is_damaged() {
+fn a_recovery_keeps_the_acknowledged_writes() {
     let hosts = Hosts::start(3);
+
+    a_database_is_recovered_if_every_wal_is_damaged(&hosts);
+    the_last_host_recovers_and_the_others_rejoin_as_new_members(&hosts);
+}
+
+/// Needs members that have a single WAL file, and ends with three healthy members.
+fn a_database_is_recovered_if_every_wal_is_damaged(hosts: &Hosts) {
     hosts.wait_healthy();
     hosts.etcdctl(&["put", "key", "in-a-damaged-record"]);
     for host in 1..=3 {
@@ -178,10 +185,8 @@ fn a_database_is_recovered_if_every_wal_is_damaged() {
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]).trim(), "in-a-damaged-record");
 }
 
-#[tag(gate)]
-#[test]
-fn the_last_host_recovers_and_the_others_rejoin_as_new_members() {
-    let hosts = Hosts::start(3);
+/// The recovery is refused while there is a quorum, and asks whether the other hosts are off.
+fn the_last_host_recovers_and_the_others_rejoin_as_new_members(hosts: &Hosts) {
     let members = hosts.wait_healthy();
     hosts.begin_load(RATE);
     assert_refused(&hosts.command(&["recover", "--yes"]), 3, "it still has a quorum");

@@ -11,7 +11,7 @@ use quorate_test::{
 const SPEC: &str =
     "size: 3, backup: {store: {url: /var/share/store}, schedule: 0 0 29 2 *, continuous: true}";
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn the_change_log_is_found_and_restored_although_only_the_hosts_may_read_it() {
     let hosts = Hosts::prepare(3);
@@ -60,7 +60,7 @@ fn the_change_log_is_found_and_restored_although_only_the_hosts_may_read_it() {
     assert_eq!(new.etcdctl(&["get", "key", "--print-value-only"]), "late\n");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_unchanged_manifest_names_the_host_that_cannot_use_the_store() {
     let hosts = Hosts::prepare(3);

@@ -9,7 +9,7 @@ use quorate_test::{
     tag,
 };
 
-#[tag(soak, former_etcd)]
+#[tag(soak)]
 #[test]
 fn no_other_release_is_installed_or_started_under_the_name_of_a_version() {
     let (hosts, newer) = (Hosts::prepare(3), binary(Minor::V3_7));

@@ -88,7 +88,7 @@ impl SourceCluster {
     }
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn old_client_certificates_keep_working_and_no_address_is_opened() {
     let old = SourceCluster::start(2379, |_| true);
@@ -111,7 +111,7 @@ fn old_client_certificates_keep_working_and_no_address_is_opened() {
     old.assert_adopted_privately();
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn clients_with_only_a_password_keep_working_until_certificates_are_required() {
     let old =
@@ -136,7 +136,7 @@ fn clients_with_only_a_password_keep_working_until_certificates_are_required() {
     assert_eq!(old.etcdctl(&old.certificate()).run("get before --print-value-only"), "yes");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_client_url_that_new_members_cannot_serve_blocks_the_adoption() {
     let old = SourceCluster::with_loopback("http", 2379, |_| true);
@@ -154,7 +154,7 @@ fn a_client_url_that_new_members_cannot_serve_blocks_the_adoption() {
     assert_refused(&output, 0, "host3 will no longer listen on http://127.0.0.1:2379");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn listen_urls_are_found_in_the_environment_and_in_a_configuration_file() {
     let hosts = Hosts::prepare(3);

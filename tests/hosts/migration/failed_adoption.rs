@@ -9,7 +9,7 @@ use crate::helpers::{grow_database, processes};
 
 const ADOPT: &str = "size: 3, bootstrap: {adopt: true}";
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_adoption_needs_reachable_peer_urls_and_room() {
     let hosts = Hosts::prepare(3);
@@ -49,7 +49,7 @@ fn an_adoption_needs_reachable_peer_urls_and_room() {
     });
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_adoption_moves_no_member_to_a_spare() {
     let hosts = Hosts::prepare(4);

@@ -13,7 +13,7 @@ use quorate_test::{
 
 use crate::{RATE, finish_planned_load};
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn members_are_adopted_one_at_a_time() {
     let hosts = Hosts::prepare(3);
@@ -39,7 +39,7 @@ fn members_are_adopted_one_at_a_time() {
     finish_planned_load(&hosts, "adoption and switch to TLS");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn source_members_keep_serving_while_the_new_hosts_are_disconnected() {
     let hosts = Hosts::prepare(6);

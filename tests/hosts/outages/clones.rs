@@ -7,7 +7,7 @@ use quorate_test::{
 
 const IS_CLEAN: &str = "! pgrep -x 'quorate|etcd' && [ ! -e /var/lib/quorate ]";
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn a_clone_never_votes_and_no_command_ends_the_quorum() {
     let hosts = Hosts::prepare(4);
@@ -50,7 +50,7 @@ fn a_clone_never_votes_and_no_command_ends_the_quorum() {
     [1, 2, 4, 6].iter().for_each(|host| _ = hosts.sh(*host, IS_CLEAN));
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn hosts_with_dns_names_boot_without_a_quorum_but_their_clones_do_not() {
     let mut hosts = Hosts::start(3);

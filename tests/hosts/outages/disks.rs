@@ -9,7 +9,7 @@ use crate::RATE;
 
 const KILL: &str = "pkill -KILL -x etcd";
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn a_member_whose_data_is_gone_is_replaced() {
     let hosts = Hosts::start(3);
@@ -35,7 +35,7 @@ fn a_member_whose_data_is_gone_is_replaced() {
     hosts.finish_load("emptied").assert_most_acknowledged("emptied");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn the_advice_for_a_new_machine_with_the_name_of_a_dead_host_works() {
     let hosts = Hosts::prepare(4);
@@ -58,7 +58,7 @@ fn the_advice_for_a_new_machine_with_the_name_of_a_dead_host_works() {
     });
 }
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn a_member_whose_disk_is_full_or_not_mounted_is_waited_for() {
     let hosts = Hosts::prepare(3);

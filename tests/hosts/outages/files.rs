@@ -9,7 +9,7 @@ use quorate_test::{
 
 use crate::{RATE, helpers::processes};
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn only_data_that_is_proven_damaged_is_given_up() {
     let hosts = Hosts::start(3);
@@ -66,7 +66,7 @@ fn only_data_that_is_proven_damaged_is_given_up() {
     hosts.finish_load("unreadable and damaged data");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn uploads_do_not_disturb_each_other() {
     let hosts = Hosts::start(3);

@@ -24,20 +24,20 @@ fn a_member_that_a_power_cut_has_damaged_never_serves() {
     hosts.sh(3, &format!("grep -q 'checkInitialHashKV failed' {MEMBERS}/.removed/{}/etcd.log", damaged.name));
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_damaged_member_that_started_unchecked_does_not_lock_out_a_healthy_one() {
     assert_no_lockout("info");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn no_healthy_member_is_locked_out_at_the_log_level_debug() {
     assert_no_lockout("debug");
 }
 
 /// The levels above `warn` act as `warn`.
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn no_healthy_member_is_locked_out_at_the_log_level_fatal() {
     assert_no_lockout("fatal");
@@ -60,7 +60,7 @@ fn assert_no_lockout(log_level: &str) {
     assert_eq!(read_locally(&hosts, &damaged.client_url), WRITTEN);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn members_that_the_quorum_needs_start_unchecked() {
     let hosts = Hosts::prepare(3);

@@ -1,17 +1,12 @@
 //! Another agent takes over when the leading agent's host fails, or its keys in etcd are deleted or changed.
 
-use std::{
-    collections::BTreeSet,
-    process::{Command, Stdio},
-    thread::sleep,
-    time::Instant,
-};
+use std::{collections::BTreeSet, thread::sleep, time::Instant};
 
 use quorate_plan::{status::ClusterStatus, version::Minor};
 use quorate_test::{
     MILLIS, SECONDS,
     etcd::{binary, wait_until},
-    hosts::{Hosts, assert_refused},
+    hosts::Hosts,
     tag,
 };
 
@@ -57,7 +52,7 @@ fn power_cycle_after(
     }
 }
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn the_leading_agent_fails_at_each_step_of_scaling() {
     let hosts = Hosts::start(5);
@@ -78,7 +73,7 @@ fn the_leading_agent_fails_at_each_step_of_scaling() {
     hosts.finish_load("scale").assert_most_acknowledged("scale");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn the_leading_agent_fails_at_each_step_of_an_upgrade() {
     let hosts = Hosts::prepare(3);
@@ -105,11 +100,32 @@ fn the_leading_agent_fails_at_each_step_of_an_upgrade() {
     hosts.finish_load("upgrade").assert_most_acknowledged("upgrade");
 }
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
-fn clients_delete_all_keys_change_them_and_fill_the_database() {
+fn an_agent_leads_whatever_clients_write() {
     let hosts = Hosts::prepare(3);
     hosts.up("size: 3, etcd: {quotaBackendBytes: 16777216}", 3);
+
+    a_leader_key_with_the_lease_of_a_client_is_deleted(&hosts);
+    clients_delete_all_keys_change_them_and_fill_the_database(&hosts);
+}
+
+/// The client's other keys on that lease are kept.
+fn a_leader_key_with_the_lease_of_a_client_is_deleted(hosts: &Hosts) {
+    let granted = hosts.etcdctl(&["lease", "grant", "3600"]);
+    let lease = format!("--lease={}", granted.split(' ').nth(1).unwrap());
+    hosts.etcdctl(&["put", "/other", "kept", &lease]);
+    hosts.etcdctl(&["put", "/quorate/leader", "host1", &lease]);
+    wait_until("the status names the key", || {
+        let output = hosts.command(&["status"]);
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("/quorate/leader")
+    });
+    hosts.wait_healthy();
+    assert_eq!(hosts.etcdctl(&["get", "/other", "--print-value-only"]), "kept\n");
+}
+
+/// Needs a small quota, and ends with a larger one and with authentication.
+fn clients_delete_all_keys_change_them_and_fill_the_database(hosts: &Hosts) {
     let members = hosts.wait_healthy();
     let get = |key| hosts.etcdctl(&["get", key, "--print-value-only"]);
     let back = || {
@@ -151,77 +167,4 @@ fn clients_delete_all_keys_change_them_and_fill_the_database() {
             && hosts.dir().join("users/user0/tls.key").exists()
     );
     (1..=3).for_each(|host| hosts.wait_on(host, "[ -s /var/lib/quorate/users/user0/tls.key ]"));
-}
-
-#[tag(gate)]
-#[test]
-fn edits_that_cannot_work_fail_a_dry_run_and_restart_no_member() {
-    let hosts = Hosts::start(3);
-    let etcdctl = hosts.binary.path.with_file_name("etcdctl");
-    hosts.sh(1, &format!(
-        "cd /var/lib/quorate/tls; for n in $(seq 30); do yes | head -c 1000000 | {} --endpoints https://127.0.0.1:2379 \
-         --cacert ca.crt --cert client.crt --key client.key --command-timeout 60s put key$n; done",
-        etcdctl.display()
-    ));
-    let processes = || [1, 2, 3].map(|host| hosts.sh(host, "pgrep -ox etcd"));
-    let before = processes();
-
-    for (options, cause) in [
-        ("quotaBackendBytes: 20000000", "the lower quota is rejected"),
-        ("extraArgs: {enable-v2: 'true'}", "does not support --enable-v2"),
-    ] {
-        let manifest = hosts.manifest(&format!("size: 3, etcd: {{{options}}}"), 3);
-        quorate_test::hosts::assert_refused(&hosts.apply(&manifest, &["--dry-run"]), 1, cause);
-        quorate_test::hosts::assert_refused(&hosts.apply(&manifest, &[]), 1, cause);
-    }
-
-    hosts.etcdctl(&["put", "still", "writable"]);
-    assert_eq!(processes(), before);
-}
-
-#[tag(gate)]
-#[test]
-fn removing_the_version_withdraws_an_upgrade_that_was_rejected() {
-    let hosts = Hosts::start(3);
-    let old = hosts.binary.version.to_string();
-    let new = quorate_test::etcd::binary(quorate_plan::version::Minor::V3_7).version;
-
-    let edit = format!("size: 3, version: {new}, etcd: {{extraArgs: {{enable-v2: 'true'}}}}");
-    quorate_test::hosts::assert_refused(&hosts.try_up(&edit, 3, 300), 1, "does not support --enable-v2");
-
-    let reverted = hosts.edited_manifest("size: 3", 3, |text| text.replace(&format!(", version: {old}"), ""));
-    quorate_test::hosts::succeeded(hosts.apply(&reverted, &[]));
-    assert_eq!(hosts.wait("the spec", |status| status.is("Ready")).version, Some(old));
-}
-
-#[tag(gate)]
-#[test]
-fn a_leader_key_with_the_lease_of_a_client_is_deleted() {
-    let hosts = Hosts::start(3);
-    let granted = hosts.etcdctl(&["lease", "grant", "3600"]);
-    let lease = format!("--lease={}", granted.split(' ').nth(1).unwrap());
-    hosts.etcdctl(&["put", "/other", "kept", &lease]);
-    hosts.etcdctl(&["put", "/quorate/leader", "host1", &lease]);
-    wait_until("the status names the key", || {
-        let output = hosts.command(&["status"]);
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("/quorate/leader")
-    });
-    hosts.wait_healthy();
-    assert_eq!(hosts.etcdctl(&["get", "/other", "--print-value-only"]), "kept\n");
-}
-
-#[tag(gate)]
-#[test]
-fn a_wait_for_a_size_fails_when_someone_else_reverts_it() {
-    let hosts = Hosts::start(5);
-    let mut waiting = Command::new(&hosts.quorate);
-    waiting
-        .args(["scale", "5", "--wait", "--timeout=2m"])
-        .env("QUORATE_DIR", hosts.dir());
-    let waiting = waiting.stderr(Stdio::piped()).spawn().unwrap();
-
-    hosts.wait("the new size is stored", |status| status.ready.ends_with("/5"));
-    hosts.succeed(&["scale", "3"]);
-    let output = waiting.wait_with_output().unwrap();
-    assert_refused(&output, 1, "someone else has set spec.size to 3");
 }

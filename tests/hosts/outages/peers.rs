@@ -42,7 +42,7 @@ fn the_leader_is_not_restarted_until_the_followers_reach_each_other() {
     assert_ne!(processes(&hosts)[leader - 1], before[leader - 1]);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn members_change_although_etcd_has_marked_peers_as_inactive() {
     inactive_peers::run(&mut Hosts::prepare(HOSTS), &[]);

@@ -10,7 +10,7 @@ use quorate_test::{
 
 use crate::RATE;
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn a_host_is_off_for_a_minute_and_another_permanently() {
     let hosts = Hosts::start(4);
@@ -40,7 +40,7 @@ fn a_host_is_off_for_a_minute_and_another_permanently() {
     hosts.finish_load("power").assert_most_acknowledged("power");
 }
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn the_leading_agent_is_disconnected_and_hosts_reboot_together() {
     let hosts = Hosts::start(3);

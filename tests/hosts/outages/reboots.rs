@@ -8,7 +8,7 @@ use quorate_test::{
 
 use crate::{RATE, finish_planned_load};
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn a_drained_or_paused_member_stays_stopped() {
     let hosts = Hosts::start(3);
@@ -53,7 +53,7 @@ fn a_drained_or_paused_member_stays_stopped() {
     assert_eq!(hosts.wait_healthy(), members);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_agent_leads_after_all_data_disks_are_rolled_back() {
     let hosts = Hosts::prepare(3);

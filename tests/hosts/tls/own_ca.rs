@@ -8,7 +8,7 @@ use quorate_test::{
     tag,
 };
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn the_ca_is_replaced_and_renewed_under_load() {
     let hosts = Hosts::prepare(3);

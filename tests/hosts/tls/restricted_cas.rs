@@ -30,7 +30,7 @@ fn manifest(hosts: &Hosts, ca: &Path, names: &str) -> String {
     hosts.edited_manifest(&spec, 3, |text| format!("{text}tls: {{folder: {}}}\n", ca.display()))
 }
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn a_ca_either_works_or_reaches_no_member() {
     let hosts = Hosts::start(3);
@@ -61,7 +61,7 @@ fn a_ca_either_works_or_reaches_no_member() {
     finish_planned_load(&hosts, "a CA with name constraints");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn the_client_ca_replaces_a_deleted_peer_ca() {
     let hosts = Hosts::prepare(3);

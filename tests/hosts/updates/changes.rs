@@ -1,4 +1,6 @@
-//! Planned changes: adding and removing hosts, address changes, CA rotation and agent restarts.
+//! Planned changes: adding and removing hosts, scaling, address changes, CA rotation and agent restarts.
+
+use std::process::{Command, Stdio};
 
 use quorate_plan::status::ClusterStatus;
 use quorate_test::{
@@ -8,11 +10,40 @@ use quorate_test::{
 
 use crate::{RATE, finish_planned_load};
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
-fn a_fourth_host_joins_a_member_moves_and_an_address_changes() {
+fn the_cas_and_the_hosts_change_under_load() {
     let hosts = Hosts::prepare(4);
-    hosts.up("size: 3", 3);
+    hosts.up("size: 3, tls: {rotationWindow: 5s}", 3);
+
+    cas_are_rotated(&hosts);
+    hosts.wait_healthy();
+    a_fourth_host_joins_a_member_moves_and_an_address_changes(&hosts);
+}
+
+/// Needs a rotation window of 5 s.
+fn cas_are_rotated(hosts: &Hosts) {
+    let keys = |host| hosts.sh(host, "ls /var/lib/quorate/tls/authorities/*/*.key");
+    let before = keys(1);
+    hosts.begin_load(RATE);
+    assert!(
+        hosts
+            .succeed(&["rotate-certificates", "--wait", "--timeout", "5m"])
+            .contains("clients have 5 s")
+    );
+    let status: ClusterStatus = serde_json::from_str(&hosts.succeed(&["status", "-o", "json"])).unwrap();
+    assert_eq!(status.condition("CertificatesReady").unwrap().reason, "AsExpected");
+    finish_planned_load(hosts, "rotation");
+    let after = keys(1);
+    assert!(
+        after.lines().count() == 2 && after.lines().all(|key| !before.contains(key)),
+        "{before}\n{after}"
+    );
+    assert!(keys(2) == after && keys(3) == after);
+}
+
+/// Needs a fourth host that is not in the cluster.
+fn a_fourth_host_joins_a_member_moves_and_an_address_changes(hosts: &Hosts) {
     hosts.begin_load(RATE);
     let wrong = hosts.command(&["host", "add", &format!("host2={}", hosts.address(4))]);
     assert_refused(&wrong, 3, "host host2 already exists at");
@@ -29,7 +60,7 @@ fn a_fourth_host_joins_a_member_moves_and_an_address_changes() {
     );
     hosts.add(leading);
     assert_eq!(hosts.succeed(&["host", "list"]).matches("spare").count(), 1);
-    finish_planned_load(&hosts, "a member moves");
+    finish_planned_load(hosts, "a member moves");
 
     // Change the address of the leading agent's host, which commands then cannot reach. Forget the spare
     // first, so that the leading agent is on a host with a member.
@@ -53,32 +84,8 @@ fn a_fourth_host_joins_a_member_moves_and_an_address_changes() {
     hosts.finish_load("address change");
 }
 
-#[tag(gate)]
-#[test]
-fn cas_are_rotated() {
-    let hosts = Hosts::prepare(3);
-    hosts.up("size: 3, tls: {rotationWindow: 5s}", 3);
-    let keys = |host| hosts.sh(host, "ls /var/lib/quorate/tls/authorities/*/*.key");
-    let before = keys(1);
-    hosts.begin_load(RATE);
-    assert!(
-        hosts
-            .succeed(&["rotate-certificates", "--wait", "--timeout", "5m"])
-            .contains("clients have 5 s")
-    );
-    let status: ClusterStatus = serde_json::from_str(&hosts.succeed(&["status", "-o", "json"])).unwrap();
-    assert_eq!(status.condition("CertificatesReady").unwrap().reason, "AsExpected");
-    finish_planned_load(&hosts, "rotation");
-    let after = keys(1);
-    assert!(
-        after.lines().count() == 2 && after.lines().all(|key| !before.contains(key)),
-        "{before}\n{after}"
-    );
-    assert!(keys(2) == after && keys(3) == after);
-}
-
 /// Mimics containers: etcd exits with its agent, and `up` finds the agents already running.
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn agents_with_stop_member_stop_without_failing_writes() {
     let hosts = Hosts::prepare(3);
@@ -101,4 +108,20 @@ fn agents_with_stop_member_stop_without_failing_writes() {
         assert_eq!(hosts.wait_healthy(), members);
     }
     finish_planned_load(&hosts, "agent restarts");
+}
+
+#[tag(soak)]
+#[test]
+fn a_wait_for_a_size_fails_when_someone_else_reverts_it() {
+    let hosts = Hosts::start(5);
+    let mut waiting = Command::new(&hosts.quorate);
+    waiting
+        .args(["scale", "5", "--wait", "--timeout=2m"])
+        .env("QUORATE_DIR", hosts.dir());
+    let waiting = waiting.stderr(Stdio::piped()).spawn().unwrap();
+
+    hosts.wait("the new size is stored", |status| status.ready.ends_with("/5"));
+    hosts.succeed(&["scale", "3"]);
+    let output = waiting.wait_with_output().unwrap();
+    assert_refused(&output, 1, "someone else has set spec.size to 3");
 }

@@ -8,8 +8,9 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
+use quorate_plan::version::Minor;
 use quorate_test::{
-    etcd::EXTREME_OPTIONS,
+    etcd::{EXTREME_OPTIONS, binary},
     hosts::{Hosts, MEMBERS, assert_refused, succeeded},
     output::assert_contains_all,
     tag,
@@ -105,7 +106,71 @@ fn assert_has_key(hosts: &Hosts) {
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]), "kept\n");
 }
 
-#[tag(gate)]
+#[tag(gate, slow)]
+#[test]
+fn a_running_cluster_applies_only_the_edits_that_can_work() {
+    let hosts = Hosts::start(3);
+
+    a_leader_commits_an_edit_that_was_stored_behind_a_partition(&hosts);
+    hosts.up("size: 3", 3);
+    removing_the_version_withdraws_an_upgrade_that_was_rejected(&hosts);
+    edits_that_cannot_work_fail_a_dry_run_and_restart_no_member(&hosts);
+}
+
+/// Leaves the variable `FAULT` in the spec.
+fn a_leader_commits_an_edit_that_was_stored_behind_a_partition(hosts: &Hosts) {
+    let isolated = hosts.leading_agent() % 3 + 1;
+    let manifest = fs::read_to_string(hosts.manifest(&spec("none"), 3)).unwrap();
+    hosts.switch("cut", &[isolated]);
+
+    let script = format!(
+        "cat >/srv/edit.yaml <<END\n{manifest}END\nquorate up -f /srv/edit.yaml --timeout 1 2>&1 || true"
+    );
+    assert_contains_all(&hosts.sh(isolated, &script), &["the agents have stored the spec"]);
+    let generation = hosts.wait("an agent leads", |_| true).observed_generation;
+
+    hosts.switch("reconnect", &[isolated]);
+    hosts.wait("the edit is applied", |status| status.observed_generation > generation && status.is("Ready"));
+    (1..=3).for_each(|host| _ = hosts.sh(host, &format!("grep FAULT {MEMBERS}/*/member.yaml")));
+}
+
+/// The cluster keeps its version, and is ready afterwards.
+fn removing_the_version_withdraws_an_upgrade_that_was_rejected(hosts: &Hosts) {
+    let old = hosts.binary.version.to_string();
+    let new = binary(Minor::V3_7).version;
+
+    let edit = format!("size: 3, version: {new}, etcd: {{extraArgs: {{enable-v2: 'true'}}}}");
+    assert_refused(&hosts.try_up(&edit, 3, 300), 1, "does not support --enable-v2");
+
+    let reverted = hosts.edited_manifest("size: 3", 3, |text| text.replace(&format!(", version: {old}"), ""));
+    succeeded(hosts.apply(&reverted, &[]));
+    assert_eq!(hosts.wait("the spec", |status| status.is("Ready")).version, Some(old));
+}
+
+/// Leaves a rejected edit in the spec.
+fn edits_that_cannot_work_fail_a_dry_run_and_restart_no_member(hosts: &Hosts) {
+    let etcdctl = hosts.binary.path.with_file_name("etcdctl");
+    hosts.sh(1, &format!(
+        "cd /var/lib/quorate/tls; for n in $(seq 30); do yes | head -c 1000000 | {} --endpoints https://127.0.0.1:2379 \
+         --cacert ca.crt --cert client.crt --key client.key --command-timeout 60s put key$n; done",
+        etcdctl.display()
+    ));
+    let before = processes(hosts);
+
+    for (options, cause) in [
+        ("quotaBackendBytes: 20000000", "the lower quota is rejected"),
+        ("extraArgs: {enable-v2: 'true'}", "does not support --enable-v2"),
+    ] {
+        let manifest = hosts.manifest(&format!("size: 3, etcd: {{{options}}}"), 3);
+        assert_refused(&hosts.apply(&manifest, &["--dry-run"]), 1, cause);
+        assert_refused(&hosts.apply(&manifest, &[]), 1, cause);
+    }
+
+    hosts.etcdctl(&["put", "still", "writable"]);
+    assert_eq!(processes(hosts), before);
+}
+
+#[tag(soak)]
 #[test]
 fn a_creation_an_adoption_and_a_migration_fail_before_they_change_anything() {
     let hosts = Hosts::prepare(4);
@@ -132,7 +197,7 @@ fn a_creation_an_adoption_and_a_migration_fail_before_they_change_anything() {
     hosts.up(adopt, 3);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_unformed_cluster_gives_up_a_host_and_takes_a_corrected_spec() {
     let hosts = with_faulty_etcd_on(4);
@@ -149,7 +214,7 @@ fn an_unformed_cluster_gives_up_a_host_and_takes_a_corrected_spec() {
     hosts.wait_healthy();
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_unformed_cluster_forgets_the_only_host_that_may_lead() {
     let hosts = with_faulty_etcd_on(4);
@@ -166,7 +231,7 @@ fn an_unformed_cluster_forgets_the_only_host_that_may_lead() {
     assert_eq!(hosts.wait_healthy(), members);
 }
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn an_edit_repairs_failing_members_without_a_leading_agent() {
     let hosts = with_faulty_etcd();
@@ -194,7 +259,7 @@ fn an_edit_repairs_failing_members_without_a_leading_agent() {
     assert_has_key(&hosts);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_restored_member_returns_from_an_edit_that_passed_its_trial() {
     let hosts = with_faulty_etcd();
@@ -208,7 +273,7 @@ fn a_restored_member_returns_from_an_edit_that_passed_its_trial() {
     assert_has_key(&hosts);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_restore_uses_only_a_configuration_that_passes_its_trial() {
     let hosts = with_faulty_etcd();
@@ -242,7 +307,7 @@ fn a_restore_uses_only_a_configuration_that_passes_its_trial() {
 }
 
 /// Earlier releases recorded no configuration, and restored with the spec's even if it was rejected.
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_edit_repairs_a_restored_member_that_has_never_served() {
     let hosts = with_faulty_etcd();
@@ -276,26 +341,7 @@ fn an_edit_repairs_a_restored_member_that_has_never_served() {
     assert_has_key(&hosts);
 }
 
-#[tag(gate)]
-#[test]
-fn a_leader_commits_an_edit_that_was_stored_behind_a_partition() {
-    let hosts = Hosts::start(3);
-    let isolated = hosts.leading_agent() % 3 + 1;
-    let manifest = fs::read_to_string(hosts.manifest(&spec("none"), 3)).unwrap();
-    hosts.switch("cut", &[isolated]);
-
-    let script = format!(
-        "cat >/srv/edit.yaml <<END\n{manifest}END\nquorate up -f /srv/edit.yaml --timeout 1 2>&1 || true"
-    );
-    assert_contains_all(&hosts.sh(isolated, &script), &["the agents have stored the spec"]);
-    let generation = hosts.wait("an agent leads", |_| true).observed_generation;
-
-    hosts.switch("reconnect", &[isolated]);
-    hosts.wait("the edit is applied", |status| status.observed_generation > generation && status.is("Ready"));
-    (1..=3).for_each(|host| _ = hosts.sh(host, &format!("grep FAULT {MEMBERS}/*/member.yaml")));
-}
-
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn options_with_which_no_agent_can_be_elected_can_be_reverted() {
     let hosts = with_faulty_etcd();
@@ -313,7 +359,7 @@ fn options_with_which_no_agent_can_be_elected_can_be_reverted() {
     assert_has_key(&hosts);
 }
 
-#[tag(gate, alone)]
+#[tag(soak, alone)]
 #[test]
 fn extreme_options_can_be_reverted() {
     let hosts = Hosts::start(3);

@@ -32,7 +32,7 @@ fn up_on_terminal(hosts: &Hosts, manifest: &str, response: &str) -> Output {
     child.wait_with_output().unwrap()
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_wrong_manifest_changes_nothing_without_notice() {
     let hosts = Hosts::prepare(4);
@@ -90,7 +90,7 @@ fn a_wrong_manifest_changes_nothing_without_notice() {
     );
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn uninstalling_deletes_a_member_only_on_request() {
     let hosts = Hosts::prepare(4);

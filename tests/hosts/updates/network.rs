@@ -6,7 +6,7 @@ use quorate_test::{
     tag,
 };
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_private_cluster_with_its_own_ca_moves_to_new_addresses_and_to_names() {
     let mut hosts = Hosts::prepare(3);

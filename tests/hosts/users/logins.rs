@@ -10,7 +10,7 @@ use quorate_test::{
     users::app,
 };
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn every_host_gets_the_password_and_etcd_never_stores_it() {
     let hosts = Hosts::prepare(3);

@@ -27,7 +27,7 @@ fn can_write(hosts: &Hosts, user: &str, password: &str) -> bool {
     command.output().unwrap().status.success()
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_password_rotation_locks_out_only_a_removed_host() {
     let hosts = Hosts::prepare(4);
