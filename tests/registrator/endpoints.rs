@@ -61,7 +61,7 @@ async fn a_wiped_etcd_is_repaired_long_before_the_next_renewal() {
     eventually("the value is corrected", is_right).await;
 }
 
-#[tag(soak, container_engine)]
+#[tag(soak)]
 #[tokio::test(flavor = "multi_thread")]
 async fn other_members_of_the_same_cluster_stand_in_for_the_configured_endpoint() {
     let etcd = Cluster::start(&binary(Minor::V3_6), 3, &[]);
@@ -93,7 +93,7 @@ async fn other_members_of_the_same_cluster_stand_in_for_the_configured_endpoint(
     }
 }
 
-#[tag(soak, container_engine)]
+#[tag(soak)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_password_works_before_while_and_after_authentication_is_enabled() {
     // The last two users lose access to the marker that they wrote while authentication was disabled.

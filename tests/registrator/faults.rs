@@ -18,6 +18,7 @@ use quorate_test::{
         eventually,
         registry::Registry,
     },
+    tag,
 };
 use rustix::process::Signal;
 
@@ -26,6 +27,7 @@ use crate::{
     succession::cloned_engine,
 };
 
+#[tag(gate)]
 #[tokio::test(flavor = "multi_thread")]
 async fn broken_streams_recover_600_missed_events_without_a_reconnect_storm() {
     let mut stage = Fixture::new().await;
@@ -97,6 +99,7 @@ async fn keys_are_synced_after_an_etcd_outage() {
     println!("8 s etcd outage: in sync {} ms after etcd was ready", back.elapsed().as_millis());
 }
 
+#[tag(gate)]
 #[tokio::test(flavor = "multi_thread")]
 async fn registration_continues_after_an_etcd_member_is_killed() {
     let etcd = Cluster::start(&binary(Minor::V3_6), 3, &[]);
@@ -141,6 +144,7 @@ async fn a_revoked_lease_is_recreated() {
     assert!(stage.registrator().log().contains("this host's lease expired or was revoked"));
 }
 
+#[tag(gate)]
 #[tokio::test(flavor = "multi_thread")]
 async fn no_key_disappears_when_the_registrator_is_killed_and_restarted() {
     let mut stage = Fixture::new().await;
@@ -176,6 +180,7 @@ async fn no_key_disappears_when_the_registrator_is_killed_and_restarted() {
     eventually("all keys expire", async || stage.keys().await.is_empty()).await;
 }
 
+#[tag(gate)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_registrator_writes_nothing() {
     let mut stage = Fixture::new().await;

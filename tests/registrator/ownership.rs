@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 
 use proptest::{collection::btree_map, prelude::*, sample::select, test_runner::TestRunner};
 use quorate_registrator::diff::{DesiredKey, ObservedKey, OnConflict, Owner, difference};
-use quorate_test::registrator::{
-    engine::{Run, id_of},
-    eventually,
-    registry::Registry,
+use quorate_test::{
+    registrator::{
+        engine::{Run, id_of},
+        eventually,
+        registry::Registry,
+    },
+    tag,
 };
 
 use crate::{
@@ -52,6 +55,7 @@ async fn sync(host: &Running, registry: &Registry, desired: &[(&str, &str)]) {
     eventually("the pass", async || registry.value(LAST).await.as_ref() == Some(&value)).await;
 }
 
+#[tag(seeded)]
 #[test]
 fn whatever_other_writers_store_survives() {
     let runtime = tokio::runtime::Runtime::new().unwrap();

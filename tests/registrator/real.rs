@@ -142,7 +142,7 @@ async fn docker_all(verb: &[&str], names: &[String]) {
     tokio::task::spawn_blocking(run).await.unwrap().unwrap();
 }
 
-#[tag(soak, docker, clients)]
+#[tag(soak, docker)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_real_engine_has_no_missing_or_stale_keys() {
     docker(&["version", "--format", "{{.Server.Version}}"]).expect("this test needs a Docker engine");

@@ -80,7 +80,7 @@ async fn without_a_lease_a_successor_removes_stale_keys_of_any_name() {
     assert_eq!(stage.registry.keys("").await, ["/registrator/web/taken"]);
 }
 
-#[tag(gate, container_engine)]
+#[tag(gate)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_name_replaces_only_the_exited_registrator_of_the_same_engine_and_prefix() {
     let stage = Fixture::new().await;
@@ -111,7 +111,7 @@ async fn a_new_name_replaces_only_the_exited_registrator_of_the_same_engine_and_
     assert_eq!(watcher.deleted().len(), 2, "{:?}", watcher.deleted());
 }
 
-#[tag(gate, container_engine)]
+#[tag(gate)]
 #[tokio::test(flavor = "multi_thread")]
 async fn two_engines_that_both_hold_a_name_do_not_delete_each_others_keys() {
     let mut stage = Fixture::new().await.serving(&["web"], &LONG_LEASE).await;

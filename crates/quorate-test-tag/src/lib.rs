@@ -23,6 +23,7 @@ const OTHER_TAGS: &[&str] = &[
     "container_engine",
     "default_route",
     "docker",
+    "docker_26",
     "flux",
     "former_etcd",
     "go_tools",

@@ -1,10 +1,10 @@
 //! Container events, restarts, a full database and other writers, while etcd is behind a faulty network.
-//! `QUORATE_CHAOS_SEED` determines their order.
+//! The seed determines their order.
 
 use std::{collections::BTreeMap, thread::sleep};
 
 use fastrand::Rng;
-use quorate_test::{MILLIS, SECONDS, number, registrator::process::RegistratorProcess, tag};
+use quorate_test::{MILLIS, SECONDS, registrator::process::RegistratorProcess, seed, tag};
 
 use super::{
     docker::{ADDRESS, Docker, on_private_host, until_ok},
@@ -30,13 +30,13 @@ enum Event {
     RestartRegistrator,
 }
 
-#[tag(soak, root, container_engine)]
+#[tag(soak, root, container_engine, seeded)]
 #[test]
 fn the_keys_converge_with_a_lease() {
     on_private_host(|docker| run(docker, 30));
 }
 
-#[tag(soak, root, container_engine)]
+#[tag(soak, root, container_engine, seeded)]
 #[test]
 fn the_keys_converge_without_a_lease() {
     on_private_host(|docker| run(docker, 0));
@@ -44,9 +44,7 @@ fn the_keys_converge_without_a_lease() {
 
 fn run(docker: Docker, ttl: u64) {
     use Event::*;
-    let seed = number("QUORATE_CHAOS_SEED").unwrap_or(1);
-    eprintln!("QUORATE_CHAOS_SEED={seed}");
-    let mut rng = Rng::with_seed(seed + ttl);
+    let mut rng = Rng::with_seed(seed().wrapping_add(ttl));
     let faults = [
         Fault::DelayRequest(MILLIS(2500)),
         Fault::DelayResponse(MILLIS(2500)),

@@ -18,8 +18,31 @@ use quorate_test::{
     tag,
 };
 
-use self::docker::{ADDRESS, Docker, keys_of, on_private_host, responder, until_ok};
+use self::{
+    docker::{ADDRESS, Docker, keys_of, on_private_host, responder, until_ok},
+    stage::Stage,
+};
 use crate::{lifecycle::PREFIX, scenarios::Preview};
+
+/// The cases share the engine, and each gets an empty etcd.
+#[tag(gate, root, container_engine)]
+#[test]
+fn no_key_is_lost_or_stolen() {
+    let cases = [
+        ownership::manual_keys_survive_and_the_leftovers_of_earlier_releases_do_not,
+        ownership::the_keys_of_the_fork_are_adopted_or_reported,
+        restarts::a_restart_applies_other_flags_without_a_gap,
+        restarts::a_refused_host_gets_the_name_only_when_the_lease_has_ended,
+    ];
+
+    on_private_host(|mut docker| {
+        for case in cases {
+            let stage = Stage::new(docker, &[]);
+            case(&stage);
+            docker = stage.clear();
+        }
+    });
+}
 
 #[tag(soak, root, container_engine)]
 #[test]

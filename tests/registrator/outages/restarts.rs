@@ -49,7 +49,7 @@ fn end_runs(stage: &Stage) {
         .block_on(stage.registry.put(&name, &format!("{place} {details}"), marker.lease()));
 }
 
-#[tag(gate, root, container_engine)]
+#[tag(soak, root, container_engine)]
 #[test]
 fn a_lone_registrator_does_not_wait_for_itself() {
     on_private_host(|docker| {
@@ -80,7 +80,7 @@ fn a_lone_registrator_does_not_wait_for_itself() {
     });
 }
 
-#[tag(gate, root, container_engine)]
+#[tag(soak, root, container_engine)]
 #[test]
 fn keys_without_a_lease_are_removed_or_reported_after_all_containers_have_stopped() {
     on_private_host(|docker| {
@@ -112,69 +112,60 @@ fn keys_without_a_lease_are_removed_or_reported_after_all_containers_have_stoppe
     });
 }
 
-#[tag(gate, root, container_engine)]
-#[test]
-fn a_refused_host_gets_the_name_only_when_the_lease_has_ended() {
-    on_private_host(|docker| {
-        let stage = Stage::new(docker, &[]);
-        stage.docker.run_web("web", "-p 80");
-        let flags = "-lease-ttl=3600 -resync=1 -retry-attempts=-1 -retry-interval=200";
-        let mut first = stage.start(ETCD, flags);
-        stage.converge();
-        let dir = stage.docker.dir.path();
-        let engine = stage.runtime.block_on(async { Engine::start(dir) });
-        engine.put(&Run::new("db", 8080));
-        let arguments = format!("{flags} -ip=10.9.17.202 etcd://{ETCD}{PREFIX}");
-        let arguments = Vec::from_iter(arguments.split(' '));
-        let debug = [("RUST_LOG", "quorate_registrator=debug")];
-        let second =
-            RegistratorProcess::start(&registrator_binary(), dir, &engine.host(), &arguments, &debug);
-        let refusals = || second.log().matches("uses the same host name").count();
-        until_ok(|| equal(refusals() > 0, true));
+/// A second engine uses the same host name while the first registrator restarts.
+pub fn a_refused_host_gets_the_name_only_when_the_lease_has_ended(stage: &Stage) {
+    stage.docker.run_web("web", "-p 80");
+    let flags = "-lease-ttl=3600 -resync=1 -retry-attempts=-1 -retry-interval=200";
+    let mut first = stage.start(ETCD, flags);
+    stage.converge();
+    let dir = stage.docker.dir.path();
+    let engine = stage.runtime.block_on(async { Engine::start(dir) });
+    engine.put(&Run::new("db", 8080));
+    let arguments = format!("{flags} -ip=10.9.17.202 etcd://{ETCD}{PREFIX}");
+    let arguments = Vec::from_iter(arguments.split(' '));
+    let debug = [("RUST_LOG", "quorate_registrator=debug")];
+    let second = RegistratorProcess::start(&registrator_binary(), dir, &engine.host(), &arguments, &debug);
+    let refusals = || second.log().matches("uses the same host name").count();
+    until_ok(|| equal(refusals() > 0, true));
 
-        first.kill();
-        let (before, written) = (refusals(), stage.revision_of(&key("web")));
-        until_ok(|| equal(refusals() > before + 5, true));
-        let mut upgraded = stage.start(ETCD, flags);
-        wait_for_readiness(true);
-        assert!(!upgraded.log().contains(WAITING));
-        assert_eq!(stage.revision_of(&key("web")), written);
+    first.kill();
+    let (before, written) = (refusals(), stage.revision_of(&key("web")));
+    until_ok(|| equal(refusals() > before + 5, true));
+    let mut upgraded = stage.start(ETCD, flags);
+    wait_for_readiness(true);
+    assert!(!upgraded.log().contains(WAITING));
+    assert_eq!(stage.revision_of(&key("web")), written);
 
-        upgraded.kill();
-        let id = lease(&stage);
-        stage.runtime.block_on(stage.registry.client.lease_client().revoke(id)).unwrap();
-        stage.expect(PREFIX, &[(key("db"), "10.9.17.202:8080".to_owned())].into());
-    });
+    upgraded.kill();
+    let id = lease(stage);
+    stage.runtime.block_on(stage.registry.client.lease_client().revoke(id)).unwrap();
+    stage.expect(PREFIX, &[(key("db"), "10.9.17.202:8080".to_owned())].into());
 }
 
-#[tag(gate, root, container_engine)]
-#[test]
-fn a_restart_applies_other_flags_without_a_gap() {
-    on_private_host(|docker| {
-        let stage = Stage::new(docker, &[]);
-        stage.docker.run_web("web", "-p 80");
-        let (leases, mut first) = (stage.registry.client.lease_client(), None);
-        // Only a lease proves that a key outside the outputs is the registrator's.
-        for (round, ttl) in [(0, 600), (1, 900), (2, 300), (3, 300), (4, 0), (4, 0), (4, 600)] {
-            let _registrator = stage.start(ETCD, &format!("-lease-ttl={ttl} -output=json=/json/{round}"));
-            let expected = vec![format!("/json/{round}/web/host1:web:80"), key("web")];
-            until_ok(|| equal(&Vec::from_iter(stage.read("/").into_keys()), &expected));
-            let granted = || match lease(&stage) {
-                0 => 0,
-                id => stage
-                    .runtime
-                    .block_on(leases.clone().time_to_live(id, None))
-                    .unwrap()
-                    .granted_ttl(),
-            };
-            until_ok(|| equal(granted(), ttl));
-            let created = stage.read(PREFIX)[&key("web")].create_revision();
-            assert_eq!(*first.get_or_insert(created), created);
-        }
-    });
+/// The key keeps its creation revision through changes of the lease and the outputs.
+pub fn a_restart_applies_other_flags_without_a_gap(stage: &Stage) {
+    stage.docker.run_web("web", "-p 80");
+    let (leases, mut first) = (stage.registry.client.lease_client(), None);
+    // Only a lease proves that a key outside the outputs is the registrator's.
+    for (round, ttl) in [(0, 600), (1, 900), (2, 300), (3, 300), (4, 0), (4, 0), (4, 600)] {
+        let _registrator = stage.start(ETCD, &format!("-lease-ttl={ttl} -output=json=/json/{round}"));
+        let expected = vec![format!("/json/{round}/web/host1:web:80"), key("web")];
+        until_ok(|| equal(&Vec::from_iter(stage.read("/").into_keys()), &expected));
+        let granted = || match lease(stage) {
+            0 => 0,
+            id => stage
+                .runtime
+                .block_on(leases.clone().time_to_live(id, None))
+                .unwrap()
+                .granted_ttl(),
+        };
+        until_ok(|| equal(granted(), ttl));
+        let created = stage.read(PREFIX)[&key("web")].create_revision();
+        assert_eq!(*first.get_or_insert(created), created);
+    }
 }
 
-#[tag(gate, root, container_engine)]
+#[tag(soak, root, container_engine)]
 #[test]
 fn a_key_that_two_registrators_want_gets_one_owner_and_one_warning() {
     on_private_host(|docker| {
@@ -195,7 +186,7 @@ fn a_key_that_two_registrators_want_gets_one_owner_and_one_warning() {
     });
 }
 
-#[tag(gate, root, container_engine)]
+#[tag(soak, root, container_engine)]
 #[test]
 fn the_later_of_two_registrators_that_take_a_key_keeps_it() {
     on_private_host(|docker| {
@@ -228,7 +219,7 @@ fn the_later_of_two_registrators_that_take_a_key_keeps_it() {
     });
 }
 
-#[tag(gate, root, container_engine)]
+#[tag(soak, root, container_engine)]
 #[test]
 fn a_sidecar_asks_for_no_permission_when_authentication_is_enabled() {
     on_private_host(|docker| {

@@ -1,5 +1,5 @@
-//! Checks the registrator's guarantee after every kind of disruption, in an order that `QUORATE_CHAOS_SEED`
-//! determines. etcd is a Quorate cluster of three members, with TLS and an EtcdUser.
+//! Checks the registrator's guarantee after every kind of disruption, in an order that the seed determines.
+//! etcd is a Quorate cluster of three members, with TLS and an EtcdUser.
 
 use std::{collections::BTreeMap, fs, path::PathBuf, process::Command, time::Instant};
 
@@ -9,9 +9,8 @@ use quorate_test::{
     SECONDS,
     clients::{self, AUTHENTICATION, Rotation},
     etcd::{binary, http_status},
-    number,
     registrator::process::RegistratorProcess,
-    tag,
+    seed, tag,
     up::Up,
     users::user,
 };
@@ -74,17 +73,17 @@ fn actions() -> Vec<Action> {
     all
 }
 
-#[tag(gate, root, container_engine)]
+#[tag(gate, root, container_engine, seeded, slow)]
 #[test]
 fn the_keys_match_the_containers_after_every_disruption() {
     on_private_host(|docker| {
-        let seed = number("QUORATE_CHAOS_SEED").unwrap_or(1);
-        eprintln!("QUORATE_CHAOS_SEED={seed}");
         let mut up = Up::prepare(&binary(Minor::V3_6), 3);
         let access =
             "{prefix: /registrator/, may: ReadWrite}, {prefix: quorate/registrator/, may: ReadWrite}";
         clients::start(&mut up, AUTHENTICATION, &user("registrator", access));
-        let (mut rng, mut remaining) = (Rng::with_seed(seed), actions());
+
+        let mut rng = Rng::with_seed(seed());
+        let mut remaining = actions();
         let order: Vec<_> = (1..=remaining.len())
             .rev()
             .map(|left| remaining.remove(rng.usize(..left)))

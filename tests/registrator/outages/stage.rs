@@ -34,6 +34,18 @@ impl Stage {
         Self { registry: runtime.block_on(Registry::connect(&etcd.client_url)), etcd, runtime, docker }
     }
 
+    /// Deletes etcd's data and all containers, and returns the engine for the next stage.
+    pub fn clear(mut self) -> Docker {
+        self.etcd.kill();
+        std::fs::remove_dir_all(&self.etcd.dir).unwrap();
+
+        for container in self.docker.run("ps -aq").lines() {
+            self.docker.run(&format!("rm -f {container}"));
+        }
+
+        self.docker
+    }
+
     /// Starts a registrator that reaches etcd only at `endpoint`.
     pub fn start(&self, endpoint: &str, flags: &str) -> RegistratorProcess {
         let all = format!(
