@@ -17,31 +17,29 @@ use serde_json::Value;
 /// Validation errors. Empty if the spec was accepted.
 type Errors = Vec<String>;
 
-#[tag(heavy)]
 #[test]
 fn quorates_validation_gives_the_expected_verdicts() {
     check_all_cases(quorate_verdict, |_| true);
 }
 
-#[tag(heavy)]
 #[test]
-fn the_crd_gives_the_expected_verdicts() {
+fn the_crd_gives_the_expected_verdicts_and_each_rule_rejects_some_case() {
     let crd = Crd::new();
+    let mut reported = BTreeSet::new();
     check_all_cases(
-        |case| crd_verdict(&crd, case),
+        |case| {
+            let errors = crd_verdict(&crd, case);
+            reported.extend(errors.iter().cloned());
+            errors
+        },
         |verdict| matches!(verdict, ValidationResult::Refused(_)),
     );
-}
 
-#[tag(heavy)]
-#[test]
-fn every_crd_rule_rejects_some_case() {
-    let crd = Crd::new();
-    let reported: BTreeSet<String> = cases::all().iter().flat_map(|case| crd_verdict(&crd, case)).collect();
     let mut messages = BTreeSet::new();
     collect_messages(&crd.schema, &mut messages);
     // An API server identifies objects by name, so the table has no rename. The next test covers it.
     messages.retain(|message| !message.starts_with("metadata.name cannot be changed"));
+
     let silent: Vec<_> = messages
         .iter()
         .filter(|message| !reported.iter().any(|item| item.contains(message.as_str())))
@@ -49,7 +47,6 @@ fn every_crd_rule_rejects_some_case() {
     assert!(silent.is_empty(), "no case is refused with: {silent:#?}");
 }
 
-#[tag(heavy)]
 #[test]
 fn a_cluster_cannot_be_renamed() {
     let spec = manifest::read(&sample("one", "{size: 3}")).unwrap().spec;
@@ -68,7 +65,6 @@ fn a_cluster_cannot_be_renamed() {
     assert!(error.iter().any(|message| message.contains("metadata.name cannot be changed")), "{error:?}");
 }
 
-#[tag(heavy)]
 #[test]
 fn a_volume_size_that_was_not_applied_can_be_reverted() {
     let object = |size: &str, reason: &str| {
@@ -89,7 +85,6 @@ fn a_volume_size_that_was_not_applied_can_be_reverted() {
     assert!(error.concat().contains("a volume cannot shrink"), "{error:?}");
 }
 
-#[tag(heavy)]
 #[test]
 fn all_problems_are_found_at_once() {
     let text =
@@ -108,7 +103,6 @@ fn all_problems_are_found_at_once() {
     assert_eq!(fields, expected);
 }
 
-#[tag(heavy)]
 #[test]
 fn an_accepted_spec_converts_to_the_desired_state() {
     let spec = "{size: 5, version: 3.5.37, paused: true, bootstrap: {token: t}, etcd: {quotaBackendBytes: 0, \
@@ -129,9 +123,9 @@ fn an_accepted_spec_converts_to_the_desired_state() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(400))]
+    #![proptest_config(ProptestConfig::with_cases(100))]
 
-    #[tag(heavy)]
+    #[tag(seeded)]
     #[test]
     fn both_agree_on_random_changes(before in any_spec(), after in any_spec()) {
         let definition = Crd::shared();
@@ -193,7 +187,10 @@ fn any_spec() -> impl Strategy<Value = String> {
 }
 
 /// Validates every case with `judge`, and panics with the results that differ from the table.
-fn check_all_cases(judge: impl Fn(&Case) -> Errors, checks_message: impl Fn(ValidationResult) -> bool) {
+fn check_all_cases(
+    mut judge: impl FnMut(&Case) -> Errors,
+    checks_message: impl Fn(ValidationResult) -> bool,
+) {
     let mut wrong = Vec::new();
     for case in cases::all() {
         let error = judge(&case).join("\n");

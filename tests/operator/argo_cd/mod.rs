@@ -52,7 +52,7 @@ fn assert_health(kind: &str, cases: &[(Value, &str)]) {
 
 const UNOBSERVED: &str = "Progressing: waiting for the operator";
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn a_new_object_is_not_healthy() {
     for kind in ["EtcdCluster", "EtcdBackup", "EtcdUser"] {
@@ -60,7 +60,7 @@ fn a_new_object_is_not_healthy() {
     }
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn the_health_of_a_cluster() {
     let cases = [
@@ -94,14 +94,14 @@ fn the_health_of_a_cluster() {
     assert_health("EtcdCluster", &cases.map(|(conditions, verdict)| (status(2, conditions), verdict)));
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn the_status_of_a_previous_spec_does_not_count() {
     let cases = ["Ready=True/AllMembersReady", "Ready=False/NotApplied Stalled=True/NotApplied"];
     assert_health("EtcdCluster", &cases.map(|conditions| (status(1, conditions), UNOBSERVED)));
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn the_health_of_a_backup() {
     let cases = [
@@ -112,7 +112,7 @@ fn the_health_of_a_backup() {
     assert_health("EtcdBackup", &cases.map(|(conditions, verdict)| (status(2, conditions), verdict)));
 }
 
-#[tag(soak, object_store)]
+#[tag(soak)]
 #[test]
 fn the_health_of_a_user() {
     let cases = [

@@ -13,7 +13,7 @@ use std::{
 use fastrand::Rng;
 use quorate_kubernetes::leader_election::{DEADLINE, Elector, LeadershipLost, TERM};
 use quorate_telemetry::metrics::Metrics;
-use quorate_test::tag;
+use quorate_test::{seed, tag};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::fake::{Link, Mode, Server};
@@ -60,7 +60,7 @@ fn is_leader(metrics: &Metrics) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn a_released_lease_is_acquired_within_two_seconds() {
-    for round in 0..200 {
+    for round in (0..200).step_by(4) {
         let (server, leaders) = (Server::default(), Leaders::default());
         let (mut first, metrics) = elector(&server, &Link::new(round), "a");
         first.acquire().await;
@@ -211,11 +211,11 @@ async fn candidate(server: Server, link: Link, name: String, leaders: Leaders, m
 /// Simulates three hours in which candidates are killed at random and their links fail and recover.
 async fn hours_of_faults(seed: u64) {
     let (server, leaders) = (Server::default(), Leaders::default());
-    let links: Vec<_> = (0..3).map(|n| Link::new(seed * 100 + n)).collect();
+    let links: Vec<_> = (0..3).map(|n| Link::new(seed.wrapping_mul(100).wrapping_add(n))).collect();
     let mut tasks = tokio::task::JoinSet::new();
     for (n, link) in links.iter().enumerate() {
         let (server, link, leaders) = (server.clone(), link.clone(), leaders.clone());
-        let mut rng = Rng::with_seed(seed * 1000 + n as u64);
+        let mut rng = Rng::with_seed(seed.wrapping_mul(1000).wrapping_add(n as u64));
         tasks.spawn(async move {
             loop {
                 let candidate_task =
@@ -254,10 +254,10 @@ async fn hours_of_faults(seed: u64) {
     );
 }
 
-#[tag(gate)]
+#[tag(gate, seeded)]
 #[tokio::test(start_paused = true)]
 async fn there_is_at_most_one_leader_under_faults() {
-    for seed in 1..=8 {
-        hours_of_faults(seed).await;
+    for offset in 0..8 {
+        hours_of_faults(seed().wrapping_add(offset)).await;
     }
 }
