@@ -9,7 +9,11 @@ use quorate_test::{
     etcd::binary,
     guide::Guide,
     kubectl::TIMEOUT_FLAG,
-    kubernetes::{namespace::secret, reader::Reader},
+    kubernetes::{
+        clients::fetch_for_cluster,
+        namespace::{TestNamespace, secret},
+        reader::Reader,
+    },
     load::connect_with,
     tag,
     up::Up,
@@ -106,9 +110,23 @@ fn the_cluster_of_the_tutorial_gets_a_client_and_a_rehearsal_of_an_encrypted_res
     terminal.sh("quorate restore demo -n prod --identity-secret backup-identity --dry-run");
     reader.sees(COPY, "condition met");
 
-    // The restored data has authentication enabled, so the etcdctl in a member's Pod may not read it.
     let usage = terminal.sh("quorate usage copy -n prod --sample 0");
     assert!(usage.contains("/app/"), "{usage}");
+    assert_eq!(read_as_administrator(&reader.home, "copy", "/app/greeting"), "hello");
+}
+
+/// Returns the value of a key. With authentication enabled, the etcdctl in a member's Pod may not read it.
+fn read_as_administrator(home: &TestNamespace, cluster: &str, key: &str) -> String {
+    let files = tempfile::tempdir().unwrap();
+    fetch_for_cluster(home, cluster, files.path());
+
+    let leader = home.status(cluster).leader.expect("a leader");
+    let url = format!("https://{}:2384", home.address(&leader));
+    let mut client = home.wait_for(connect_with(&url, files.path())).unwrap();
+
+    let response = home.wait_for(client.get(key, None)).unwrap();
+    let pair = response.kvs().first().expect("the key exists");
+    pair.value_str().unwrap().to_owned()
 }
 
 fn install(reader: &Reader) {

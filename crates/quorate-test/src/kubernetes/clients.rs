@@ -21,16 +21,17 @@ pub enum Direction {
 
 /// Waits for the client Secret of the cluster `demo` and writes the TLS client's files to `dir`.
 pub fn fetch(namespace: &TestNamespace, dir: &Path) {
-    let read = || {
-        namespace
-            .wait_for(namespace.api::<Secret>().get_opt("demo-client"))
-            .unwrap()?
-            .data
-    };
+    fetch_for_cluster(namespace, "demo", dir);
+}
+
+/// Like [`fetch`], for any cluster. The certificate is that of the administrator.
+pub fn fetch_for_cluster(namespace: &TestNamespace, cluster: &str, dir: &Path) {
+    let secret = format!("{cluster}-client");
+    let read = || namespace.wait_for(namespace.api::<Secret>().get_opt(&secret)).unwrap()?.data;
     wait_until("the client Secret exists", || read().is_some());
 
     let data = read().unwrap();
-    let name = format!("demo.{}.svc", namespace.kubectl.name()).into_bytes();
+    let name = format!("{cluster}.{}.svc", namespace.kubectl.name()).into_bytes();
     for (file, text) in [
         ("name", &name),
         ("client.crt", &data["tls.crt"].0),
