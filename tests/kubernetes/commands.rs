@@ -10,7 +10,7 @@ use quorate_plan::status::ClusterStatus;
 use quorate_test::kubernetes::namespace::TestNamespace;
 use serde_json::Value;
 
-use crate::migration::adoption::until;
+use crate::{migration::adoption::until, monitoring};
 
 const QUORATE: &str = env!("CARGO_BIN_EXE_quorate");
 
@@ -38,7 +38,7 @@ fn assert_fails(output: &Output, code: i32, expected: &[&str]) {
 }
 
 #[test]
-fn the_commands_show_a_cluster_and_refuse_bad_requests() {
+fn the_commands_and_the_metrics_show_a_cluster_and_bad_requests_are_refused() {
     let namespace = TestNamespace::new("quorate-commands");
     // TLS is enabled by default.
     namespace.apply_spec("demo", "size: 3");
@@ -61,6 +61,10 @@ fn the_commands_show_a_cluster_and_refuse_bad_requests() {
     until("an idle cluster has no decision", rule, Value::is_null);
     namespace.apply_spec("demo", "size: 3\npaused: true");
     until("explain names the rule", rule, |rule| rule["name"] == "paused");
+    namespace.apply_spec("demo", "size: 3");
+    namespace.wait_applied();
+
+    monitoring::each_cluster_and_member_has_metrics_until_it_is_deleted(&namespace);
 }
 
 fn check_read_commands(

@@ -83,7 +83,7 @@ fn a_pool_in_three_zones_is_replaced_by_draining_its_nodes() {
     assert!(keys() == before, "the restore lacks keys");
 }
 
-#[tag(gate, nodes)]
+#[tag(soak, nodes)]
 #[test]
 fn required_anti_affinity_makes_a_member_leave_first_only_if_its_node_is_usable() {
     let namespace = TestNamespace::new("quorate-apart");

@@ -125,7 +125,7 @@ fn a_report_has_no_secrets_and_survives_failures() {
     }
 }
 
-#[tag(alone)]
+#[tag(soak, alone)]
 #[test]
 fn a_report_has_the_log_of_a_crash_without_secrets() {
     // The members of a new cluster keep crashing, because they have no configuration to return to.

@@ -396,7 +396,7 @@ fn an_edit_that_needs_a_new_pod_stops_no_member_on_a_local_volume_without_room()
     assert!(namespace.pod_uids().iter().all(|uid| !pods.contains(uid)), "an edit that fits gets new Pods");
 }
 
-#[tag(soak)]
+#[tag(soak, write_load)]
 #[test]
 fn a_mistyped_cpu_limit_reaches_one_member() {
     let namespace = cluster("quorate-mistyped", "limits: {cpu: 2}");
@@ -434,13 +434,13 @@ fn assert_recovers_from_throttling(prefix: &str, resources: &str) {
     namespace.wait("demo", "the shortage has ended", |status| !status.holds(ConditionType::CpuPressure));
 }
 
-#[tag(soak)]
+#[tag(soak, write_load)]
 #[test]
 fn a_cpu_limit_that_stops_the_cluster_is_named_and_can_be_raised() {
     assert_recovers_from_throttling("quorate-throttled", "requests: {cpu: 200m}, limits: {cpu: 2}");
 }
 
-#[tag(soak)]
+#[tag(soak, write_load)]
 #[test]
 fn a_cpu_limit_that_stops_the_cluster_is_named_and_can_be_removed() {
     // Kubernetes cannot remove a limit in place.

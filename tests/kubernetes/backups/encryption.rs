@@ -16,7 +16,7 @@ fn quorate(arguments: &[&str], settings: &[(String, String)]) -> Output {
     command.envs(settings.iter().cloned()).output().unwrap()
 }
 
-#[tag(gate, object_store)]
+#[tag(soak, object_store)]
 #[test]
 fn an_encrypted_backup_restores_the_data_and_the_cas() {
     let (home, other) = (TestNamespace::new("quorate-encrypted"), TestNamespace::new("quorate-decrypted"));

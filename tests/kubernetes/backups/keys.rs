@@ -97,7 +97,7 @@ fn restore_from_the_history(namespace: &TestNamespace) -> String {
     good
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
     let namespace = TestNamespace::new("quorate-keys");
@@ -167,7 +167,7 @@ fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
     until("the Pod of a killed command exits", phase, |phase| phase != "Running");
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn the_password_identifies_the_administrator_if_the_certificate_does_not() {
     let namespace = TestNamespace::new("quorate-keys-password");

@@ -39,6 +39,7 @@ metadata: {name: unfit-NUMBER, labels: {quorate.dev/scheduled: 'true'}}
 spec: {cluster: demo, store: {claimName: backups}, podTemplate: {spec: {nodeSelektor: {}}}}
 ";
 
+#[tag(slow)]
 #[test]
 fn a_backup_is_verified_and_bootstraps_another_cluster() {
     let namespace = TestNamespace::new("quorate-backup");
@@ -179,7 +180,7 @@ pub fn s3(namespace: &TestNamespace, dir: &Path) -> (Cloud, String) {
     (cloud, format!("apiVersion: v1\nkind: Secret\nmetadata: {{name: s3}}\nstringData: {settings}\n"))
 }
 
-#[tag(gate, object_store)]
+#[tag(soak, object_store)]
 #[test]
 fn a_backup_in_s3_is_restored_in_another_namespace() {
     let (home, other) =
@@ -217,7 +218,7 @@ fn a_backup_in_s3_is_restored_in_another_namespace() {
 }
 
 /// The message comes from reading the Secret, and not from a Pod that has failed to start.
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn the_status_names_a_missing_secret_of_the_store() {
     let namespace = TestNamespace::with_cluster("quorate-no-secret", 3);

@@ -31,7 +31,7 @@ fn cluster_without_a_node_for_backups(prefix: &str) -> TestNamespace {
     namespace
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn a_command_says_why_its_pod_has_not_started_while_it_waits() {
     let namespace = cluster_without_a_node_for_backups("quorate-waiting");
@@ -51,7 +51,7 @@ fn a_command_says_why_its_pod_has_not_started_while_it_waits() {
     assert!(cause.unwrap().contains("waiting for Pod"));
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn a_cluster_with_a_failing_condition_keeps_repairing_its_secrets() {
     let namespace = cluster_without_a_node_for_backups("quorate-not-idle");

@@ -66,7 +66,7 @@ pub fn has_range(status: &ClusterStatus) -> bool {
     status.backup.as_ref().is_some_and(|backup| backup.restorable.is_some())
 }
 
-#[tag(oldest)]
+#[tag(oldest, slow)]
 #[test]
 fn one_manifest_starts_empty_and_restores_the_last_write_after_a_disaster() {
     let namespace = TestNamespace::new("quorate-gitops");
@@ -109,7 +109,7 @@ fn one_manifest_starts_empty_and_restores_the_last_write_after_a_disaster() {
     assert_eq!(etcdctl(&namespace, &["get", "last", "--print-value-only"]), "kept");
 }
 
-#[tag(oldest)]
+#[tag(soak, oldest)]
 #[test]
 fn an_unset_version_follows_the_backup() {
     let namespace = TestNamespace::new("quorate-follow");
@@ -130,7 +130,7 @@ fn an_unset_version_follows_the_backup() {
     assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "kept");
 }
 
-#[tag(gate, object_store)]
+#[tag(gate, slow)]
 #[test]
 fn an_empty_cluster_does_not_hide_the_backups_of_a_lost_one() {
     let namespace = TestNamespace::with_cluster("quorate-timelines", 3);
@@ -182,7 +182,7 @@ fn an_empty_cluster_does_not_hide_the_backups_of_a_lost_one() {
     assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "kept");
 }
 
-#[tag(gate, object_store)]
+#[tag(soak, object_store)]
 #[test]
 fn the_status_follows_a_changed_secret_and_an_emptied_store() {
     let namespace = TestNamespace::with_cluster("quorate-store-check", 3);

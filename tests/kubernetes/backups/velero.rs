@@ -60,7 +60,7 @@ fn restore(namespace: &TestNamespace, objects: &[Value]) {
     }
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn a_restored_namespace_returns_without_manual_steps() {
     let namespace = TestNamespace::new("quorate-velero");
@@ -102,7 +102,7 @@ fn a_restored_namespace_returns_without_manual_steps() {
     });
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn a_cluster_that_is_restored_without_its_data_does_not_start_empty() {
     let namespace = TestNamespace::with_cluster("quorate-velero-empty", 3);

@@ -31,7 +31,7 @@ fn progress(namespace: &TestNamespace, expected: &str) -> String {
     message()
 }
 
-#[tag(gate, nodes, object_store)]
+#[tag(gate, nodes)]
 #[test]
 fn a_disk_that_is_intact_is_never_given_up() {
     let site = site("quorate-disks", &NODES[..3]);
@@ -63,7 +63,7 @@ fn a_disk_that_is_intact_is_never_given_up() {
     assert_eq!(namespace.names(), names);
 }
 
-#[tag(soak, nodes, object_store)]
+#[tag(soak, nodes)]
 #[test]
 fn a_hung_disk_is_named_and_its_member_is_kept() {
     let site = site("quorate-hung-disk", &NODES[..3]);
@@ -83,7 +83,7 @@ fn a_hung_disk_is_named_and_its_member_is_kept() {
     assert_eq!(namespace.names(), names);
 }
 
-#[tag(soak, nodes, object_store)]
+#[tag(soak, nodes)]
 #[test]
 fn small_volumes_are_reported_before_and_after_they_are_full() {
     let site = site("quorate-small", &NODES[..3]);
@@ -127,7 +127,7 @@ fn small_volumes_are_reported_before_and_after_they_are_full() {
     assert_eq!(namespace.names(), names);
 }
 
-#[tag(soak, nodes, object_store)]
+#[tag(soak, nodes)]
 #[test]
 fn a_new_cluster_that_waits_for_its_disks_is_not_degraded() {
     let site = site("quorate-attach", &NODES[..3]);

@@ -46,13 +46,13 @@ fn recorder_node(site: &Site) -> String {
     site.namespace.kubectl.must(&args, "")
 }
 
-#[tag(soak, nodes, object_store)]
+#[tag(soak, nodes)]
 #[test]
 fn every_operation_a_drain_and_a_dead_node_under_a_default_deny_policy() {
     let mut site = site("quorate-cloud", &NODES);
     let kubectl = &site.namespace.kubectl;
-    let example = include_str!("../../../examples/kubernetes/network-policy.yaml")
-        .replace("etcd-demo", kubectl.name());
+    let example =
+        include_str!("../../../examples/kubernetes/network-policy.yaml").replace("etcd-demo", kubectl.name());
     for policy in [DENY_ALL, &example] {
         kubectl.must(&["apply", "--filename", "-"], policy);
     }
@@ -84,7 +84,7 @@ fn every_operation_a_drain_and_a_dead_node_under_a_default_deny_policy() {
     restore_after_loss(&mut site, |_| {});
 }
 
-#[tag(soak, nodes, object_store)]
+#[tag(soak, nodes)]
 #[test]
 fn the_store_follows_a_restore_that_cannot_run_beside_the_recorder() {
     let mut site = site("quorate-store", &NODES);

@@ -30,7 +30,7 @@ metadata: {name: no-dns}
 spec: {podSelector: {}, policyTypes: [Egress], egress: [{to: [{podSelector: {}}]}]}
 ";
 
-#[tag(soak, nodes, object_store)]
+#[tag(soak, nodes)]
 #[test]
 fn a_member_that_cannot_resolve_its_peers_names_dns() {
     let namespace = TestNamespace::with_cluster("quorate-no-dns", 3);
@@ -63,7 +63,7 @@ fn cached_for(namespace: &TestNamespace) -> u32 {
     u32::from_be_bytes([a, b, c, d])
 }
 
-#[tag(soak, nodes, object_store)]
+#[tag(soak, nodes)]
 #[test]
 fn a_dns_cache_interrupts_no_client() {
     let namespace = TestNamespace::with_cluster("quorate-dns", 3);
@@ -77,7 +77,7 @@ fn a_dns_cache_interrupts_no_client() {
     }
 }
 
-#[tag(soak, nodes, object_store)]
+#[tag(soak, nodes)]
 #[test]
 fn a_bootstrap_that_a_policy_blocks_stops_and_names_the_peer_port() {
     let namespace = TestNamespace::new("quorate-blocked");

@@ -34,7 +34,7 @@ fn outgrow_node(namespace: &TestNamespace, storage: &str, percent: u64) -> Vec<O
     pods
 }
 
-#[tag(soak, nodes, object_store)]
+#[tag(soak, nodes)]
 #[test]
 fn a_member_whose_resize_does_not_fit_gets_a_pod_on_another_node() {
     let namespace = TestNamespace::new("quorate-outgrown");
@@ -45,7 +45,7 @@ fn a_member_whose_resize_does_not_fit_gets_a_pod_on_another_node() {
     assert_eq!(namespace.pod_uids().iter().filter(|uid| pods.contains(uid)).count(), 2);
 }
 
-#[tag(soak, nodes, object_store)]
+#[tag(soak, nodes)]
 #[test]
 fn a_member_on_a_local_volume_keeps_serving_until_it_is_replaced() {
     let namespace = TestNamespace::new("quorate-pinned");
@@ -64,7 +64,7 @@ fn a_member_on_a_local_volume_keeps_serving_until_it_is_replaced() {
     namespace.wait_applied();
 }
 
-#[tag(soak, nodes, object_store)]
+#[tag(soak, nodes)]
 #[test]
 fn a_request_larger_than_the_node_stops_no_member_on_a_local_volume() {
     let namespace = TestNamespace::new("quorate-oversized");

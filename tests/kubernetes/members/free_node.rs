@@ -59,7 +59,7 @@ impl Drop for FreeNode<'_> {
     }
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_member_that_is_replaced_goes_to_a_free_node() {
     let namespace = TestNamespace::new("quorate-free");

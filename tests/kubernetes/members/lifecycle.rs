@@ -23,29 +23,25 @@ use crate::{
 fn a_cluster_is_created_scaled_and_deleted() {
     let namespace = TestNamespace::new("quorate-life");
     let served = EndpointWatch::watch(&namespace);
-    let start = Instant::now();
     namespace.apply("demo", "size: 3");
-    namespace.wait_ready("demo", 3);
-    println!("apply to 3/3 ready: {:.1} s", start.elapsed().as_secs_f64());
+    let elapsed = namespace.wait_ready("demo", 3);
+    println!("apply to 3/3 ready: {:.1} s", elapsed.as_secs_f64());
+
     let load = namespace.load(RATE);
     served.wait_for(3);
     served.min_ready();
-    for size in [5, 3, 5, 3] {
-        let (start, before) = (Instant::now(), namespace.pod_uids());
-        namespace.scale(size);
-        namespace.wait_ready("demo", size);
-        println!("to {size}: {:.1} s", start.elapsed().as_secs_f64());
-        served.wait_for(usize::try_from(size).unwrap());
-        let after = namespace.pod_uids();
-        let (few, many) = if size == 5 { (before, after) } else { (after, before) };
-        assert!(few.iter().all(|uid| uid.is_some() && many.contains(uid)), "{few:?} and {many:?}");
+    for size in [5, 3, 5] {
+        scale_without_restarts(&namespace, &served, size);
     }
-    std::thread::sleep(Duration::from_secs(1));
-    planned("3 to 5 to 3, twice", &load.finish());
+    std::thread::sleep(SECONDS(1));
+    planned("3 to 5 to 3 to 5", &load.finish());
+
+    the_leader_is_removed_without_a_gap(&namespace, &served);
     namespace.wait_for_pvcs();
     served.assert_only_voters(7);
     let fewest = served.min_ready();
     assert!(fewest >= 2, "the client Service had only {fewest} addresses");
+
     namespace
         .kubectl
         .must(&["delete", "etcd", "demo", "--cascade=foreground", TIMEOUT_FLAG], "");
@@ -54,48 +50,48 @@ fn a_cluster_is_created_scaled_and_deleted() {
     assert_eq!(namespace.pvcs().len(), 3, "the PVCs must be kept");
 }
 
-#[tag(gate)]
-#[test]
-fn the_leader_is_removed_without_a_gap() {
-    let namespace = TestNamespace::with_cluster("quorate-leader", 3);
-    namespace.scale(5);
-    namespace.wait_ready("demo", 5);
+/// Scales the cluster from three members to five or back, and asserts that the three keep their Pods.
+fn scale_without_restarts(namespace: &TestNamespace, served: &EndpointWatch, size: i64) {
+    let before = namespace.pod_uids();
+    namespace.scale(size);
+    let elapsed = namespace.wait_ready("demo", size);
+    println!("to {size}: {:.1} s", elapsed.as_secs_f64());
+    served.wait_for(usize::try_from(size).unwrap());
+
+    let after = namespace.pod_uids();
+    let (few, many) = if size == 5 { (before, after) } else { (after, before) };
+    assert!(few.iter().all(|uid| uid.is_some() && many.contains(uid)), "{few:?} and {many:?}");
+}
+
+/// Scales a cluster of five members to three, while a member that is about to leave is the leader.
+fn the_leader_is_removed_without_a_gap(namespace: &TestNamespace, served: &EndpointWatch) {
     // When all members are healthy, the youngest are removed first.
     let youngest = namespace.members().into_iter().max_by_key(|member| member.spec.serial).unwrap();
     let youngest = youngest.metadata.name.unwrap();
-    let status = namespace.status("demo");
-    let id = status
-        .members
-        .iter()
-        .find(|member| member.name == youngest)
-        .unwrap()
-        .id
-        .clone()
-        .unwrap();
-    if namespace.leader() != youngest {
-        let url = format!("http://{}:2379", namespace.address(&namespace.leader()));
-        let id = u64::from_str_radix(&id, 16).unwrap();
-        namespace.wait_for(async {
-            connect(&url)
-                .await
-                .unwrap()
-                .move_leader(id)
-                .await
-                .expect("leadership is transferred");
-        });
-    }
-    namespace.wait("demo", "the youngest member is the leader", |status| {
-        status.leader.as_ref() == Some(&youngest)
-    });
+    make_leader(namespace, &youngest);
+
     let load = namespace.load(RATE);
-    let start = Instant::now();
-    namespace.scale(3);
-    namespace.wait_ready("demo", 3);
-    println!("5 to 3, removing the leader: {:.1} s", start.elapsed().as_secs_f64());
-    std::thread::sleep(Duration::from_secs(1));
+    scale_without_restarts(namespace, served, 3);
+    std::thread::sleep(SECONDS(1));
     planned("5 to 3 with the leader", &load.finish());
     assert!(!namespace.names().contains(&youngest), "the leader was not removed");
-    namespace.wait_for_pvcs();
+}
+
+fn make_leader(namespace: &TestNamespace, name: &str) {
+    let status = namespace.status("demo");
+    let member = status.members.iter().find(|member| member.name == name).unwrap();
+    let id = u64::from_str_radix(member.id.as_ref().unwrap(), 16).unwrap();
+
+    let leader = namespace.leader();
+    if leader != name {
+        let url = format!("http://{}:2379", namespace.address(&leader));
+        namespace.wait_for(async {
+            let mut client = connect(&url).await.unwrap();
+            client.move_leader(id).await.expect("leadership is transferred");
+        });
+    }
+
+    namespace.wait("demo", "the member is the leader", |status| status.leader.as_deref() == Some(name));
 }
 
 /// Evicts each Pod in turn, retrying until the eviction is allowed, as `kubectl drain` does. Returns the
@@ -115,7 +111,7 @@ fn drain(namespace: &TestNamespace) -> usize {
     refused
 }
 
-#[tag(gate)]
+#[tag(soak, write_load)]
 #[test]
 fn a_drain_during_membership_changes_never_breaks_quorum() {
     let namespace = TestNamespace::with_cluster("quorate-drain", 3);
@@ -135,7 +131,7 @@ fn a_drain_during_membership_changes_never_breaks_quorum() {
     }
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn deleting_a_namespace_causes_no_warning() {
     let namespace = TestNamespace::new("quorate-deleted");

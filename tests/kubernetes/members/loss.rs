@@ -102,10 +102,17 @@ fn the_loss_of_a_majority_of_volumes_is_reported_and_needs_manual_recovery() {
     );
 }
 
-#[tag(gate)]
+#[tag(gate, write_load)]
 #[test]
-fn all_pods_deleted_at_once_come_back_with_the_data() {
-    let namespace = TestNamespace::with_cluster("quorate-all", 3);
+fn no_acknowledged_write_is_lost_with_a_data_directory_or_with_all_pods() {
+    let namespace = TestNamespace::with_cluster("quorate-emptied", 3);
+
+    an_emptied_data_directory_never_loses_an_acknowledged_write(&namespace);
+    all_pods_deleted_at_once_come_back_with_the_data(&namespace);
+}
+
+/// Writes must resume, and every member must return.
+fn all_pods_deleted_at_once_come_back_with_the_data(namespace: &TestNamespace) {
     let load = namespace.load(RATE);
     std::thread::sleep(SECONDS(1));
     let before = namespace.names();
@@ -115,7 +122,7 @@ fn all_pods_deleted_at_once_come_back_with_the_data() {
     let elapsed = namespace.wait("demo", "not available", |status| !status.is("Ready"));
     let elapsed = elapsed + namespace.wait_ready("demo", 3);
     interrupted("all Pods deleted", elapsed, load);
-    assert_one_state(&namespace, "all Pods deleted");
+    assert_one_state(namespace, "all Pods deleted");
     assert_eq!(namespace.names(), before, "no member may be replaced");
 }
 
@@ -140,20 +147,18 @@ fn kill(member: &str) {
     assert!(killed.success(), "found no process for {member}");
 }
 
-#[tag(gate)]
-#[test]
-fn an_emptied_data_directory_never_loses_an_acknowledged_write() {
-    let namespace = TestNamespace::with_cluster("quorate-emptied", 3);
+/// Expects a new cluster, whose founding members still have their first Pods.
+fn an_emptied_data_directory_never_loses_an_acknowledged_write(namespace: &TestNamespace) {
     // The oldest member first, then the leader. Each is replaced before the next volume is emptied.
     for (n, running) in [true, false].into_iter().enumerate() {
         let name = if n == 0 {
-            oldest_member(&namespace)
+            oldest_member(namespace)
         } else {
             namespace.leader()
         };
         let load = namespace.load(RATE);
         std::thread::sleep(SECONDS(1));
-        let dir = volume_dir(&namespace, &name);
+        let dir = volume_dir(namespace, &name);
         empty(&dir);
         if !running {
             kill(&name);
@@ -165,7 +170,7 @@ fn an_emptied_data_directory_never_loses_an_acknowledged_write() {
         };
         let elapsed = namespace.wait("demo", description, all_ready(&name, false));
         unplanned(description, elapsed, &load.finish());
-        assert_one_state(&namespace, description);
+        assert_one_state(namespace, description);
     }
 }
 

@@ -59,7 +59,7 @@ fn storage_is_added_later_with_a_mistyped_class_and_then_shrinks() {
     assert!(sizes(&namespace).iter().all(|(requested, _)| requested == "1Gi"), "{:?}", sizes(&namespace));
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_member_is_removed_first_only_if_that_frees_the_quota() {
     let namespace = TestNamespace::with_cluster("quorate-quota", 3);

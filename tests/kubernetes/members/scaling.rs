@@ -86,7 +86,7 @@ fn pvcs_are_expanded_in_place_if_the_storage_class_allows_it() {
     assert_eq!((namespace.names(), uids(&namespace)), (names, pods), "no member may be restarted");
 }
 
-#[tag(gate)]
+#[tag(soak, write_load)]
 #[test]
 fn members_are_replaced_one_by_one_for_larger_volumes_under_load() {
     let namespace = TestNamespace::new("quorate-larger");
@@ -128,7 +128,7 @@ fn members_are_replaced_one_by_one_for_larger_volumes_under_load() {
     assert!(sizes.len() == 3 && sizes.iter().all(|(requested, _)| requested == "2Gi"), "{sizes:?}");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_wait_fails_when_someone_else_takes_the_request_back() {
     let namespace = TestNamespace::with_cluster("quorate-reverted", 3);

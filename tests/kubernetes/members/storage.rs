@@ -6,7 +6,7 @@ use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, tag};
 
 use crate::{load_report::unplanned, storage::Volumes};
 
-#[tag(gate, root)]
+#[tag(soak, root, write_load)]
 #[test]
 fn a_full_volume_is_reported_and_its_member_kept() {
     let namespace = TestNamespace::new("quorate-full");
@@ -55,7 +55,7 @@ fn set_node_id(namespace: &TestNamespace, name: &str) {
     namespace.kubectl.must(&["label", "node", "node1", "--overwrite", &label], "");
 }
 
-#[tag(gate)]
+#[tag(soak, write_load)]
 #[test]
 fn a_member_on_a_permanently_lost_node_is_replaced() {
     let namespace = TestNamespace::new("quorate-node");
@@ -121,7 +121,7 @@ fn replaced(namespace: &TestNamespace, lost: &str, description: &str) {
     unplanned(description, elapsed, &load.finish());
 }
 
-#[tag(gate)]
+#[tag(soak, write_load)]
 #[test]
 fn a_member_whose_volume_was_deleted_is_replaced() {
     let namespace = TestNamespace::new("quorate-volume");

@@ -56,6 +56,7 @@ pub fn delete(namespace: &TestNamespace) {
     until("the EtcdMembers were deleted", || namespace.members(), Vec::is_empty);
 }
 
+#[tag(slow)]
 #[test]
 fn a_recreated_cluster_adopts_its_data_only_on_request() {
     // TLS is enabled by default.
@@ -97,6 +98,7 @@ fn a_recreated_cluster_adopts_its_data_only_on_request() {
     assert!(has_key(&namespace, "before"));
 }
 
+#[tag(soak)]
 #[test]
 fn the_cas_last_as_long_as_the_data() {
     let namespace = TestNamespace::new("quorate-identity");
@@ -129,10 +131,16 @@ fn the_cas_last_as_long_as_the_data() {
     until("the CAs were deleted", || secrets().iter().flatten().count(), |count| *count == 0);
 }
 
-/// The operator reverts manual edits of the fields that it sets, and keeps edits of other fields.
 #[test]
-fn manual_edits_are_reverted() {
+fn manual_edits_and_evictions_do_no_harm() {
     let namespace = TestNamespace::with_cluster("quorate-edited", 3);
+
+    manual_edits_are_reverted(&namespace);
+    evictions_never_break_quorum(&namespace);
+}
+
+/// The operator reverts manual edits of the fields that it sets, and keeps edits of other fields.
+fn manual_edits_are_reverted(namespace: &TestNamespace) {
     let pods = namespace.pod_uids();
     let patch = |kind: &str, name: &str, change: &str| {
         namespace
@@ -162,9 +170,8 @@ fn manual_edits_are_reverted() {
     assert_eq!(namespace.pod_uids(), pods);
 }
 
-#[test]
-fn evictions_never_break_quorum() {
-    let namespace = TestNamespace::with_cluster("quorate-evict", 3);
+/// The PodDisruptionBudget allows one eviction, and refuses the next.
+fn evictions_never_break_quorum(namespace: &TestNamespace) {
     let names = namespace.names();
     // The PodDisruptionBudget's count of healthy Pods lags slightly behind their readiness.
     until("an eviction was allowed", || namespace.evict(&names[0]).ok, |allowed| *allowed);
@@ -176,7 +183,7 @@ fn evictions_never_break_quorum() {
 
 const ADOPT: &str = "size: 3\nbootstrap: {adopt: true}";
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn one_volume_is_enough_to_adopt_the_data() {
     let namespace = TestNamespace::with_cluster("quorate-one", 3);
@@ -192,7 +199,7 @@ fn one_volume_is_enough_to_adopt_the_data() {
     assert!(status.members.iter().any(|member| member.name == names[2]), "{status:?}");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn volumes_are_deleted_or_retained_according_to_the_last_deletion_policy() {
     let namespace = TestNamespace::with_cluster("quorate-policy", 3);
@@ -213,7 +220,7 @@ fn volumes_are_deleted_or_retained_according_to_the_last_deletion_policy() {
     until("the PVCs were deleted", || namespace.pvcs(), Vec::is_empty);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_service_of_another_owner_is_not_modified() {
     let namespace = TestNamespace::new("quorate-foreign");
@@ -239,7 +246,7 @@ fn a_service_of_another_owner_is_not_modified() {
     namespace.wait_ready("demo", 3);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_namespace_is_deleted_without_hanging_even_when_etcd_is_down() {
     let namespace = TestNamespace::with_cluster("quorate-namespace", 3);
@@ -251,7 +258,7 @@ fn a_namespace_is_deleted_without_hanging_even_when_etcd_is_down() {
         .must(&["delete", "namespace", namespace.kubectl.name(), "--timeout=300s"], "");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_member_object_that_is_deleted_is_recreated_from_its_volume() {
     let namespace = TestNamespace::with_cluster("quorate-object", 3);

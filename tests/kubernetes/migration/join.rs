@@ -5,7 +5,7 @@ use std::{process::Command, time::Duration};
 use quorate_test::{
     hosts::succeeded,
     kubectl::{self, TIMEOUT_FLAG},
-    kubernetes::namespace::{TestNamespace, rate_or, secret},
+    kubernetes::namespace::{TestNamespace, secret},
     load::Load,
     old::{at, certificates, tls_flags},
     tag,
@@ -80,6 +80,7 @@ pub fn finish(namespace: &TestNamespace) {
 }
 
 /// Mirrors cozystack's operator, whose DNS names lack the cluster domain, with TLS enabled.
+#[tag(slow)]
 #[test]
 fn a_tls_cluster_is_migrated_with_its_ca() {
     let namespace = TestNamespace::new("quorate-join-tls");
@@ -103,7 +104,7 @@ fn a_tls_cluster_is_migrated_with_its_ca() {
 }
 
 /// etcd-io/etcd-operator also creates clusters like this one.
-#[tag(gate)]
+#[tag(soak, write_load)]
 #[test]
 fn a_plaintext_cluster_is_migrated_and_exported() {
     let namespace = TestNamespace::new("quorate-join");
@@ -161,7 +162,7 @@ fn a_plaintext_cluster_is_migrated_and_exported() {
     namespace.kubectl.must(&["delete", "etcd", "second"], "");
     let new = namespace.endpoints("demo");
     eventually("the Service has the new members", || new().len() == 2);
-    let moved = Load::at(new, rate_or(10));
+    let moved = Load::at(new, 10);
     let before = load.finish();
     finish(&namespace);
     namespace.wait_ready("demo", 3);
@@ -188,7 +189,7 @@ fn a_plaintext_cluster_is_migrated_and_exported() {
 }
 
 /// Mirrors Bitnami's chart: a root password, JWT tokens, and the Service among each member's client URLs.
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_password_protected_cluster_is_migrated_upgraded_and_backed_up() {
     let (namespace, keys) = (TestNamespace::new("quorate-join-login"), certificates("DNS:none"));

@@ -9,9 +9,8 @@ use quorate_test::{
     kubernetes::{namespace::TestNamespace, operator},
 };
 
-#[test]
-fn each_cluster_and_member_has_metrics_until_it_is_deleted() {
-    let namespace = TestNamespace::with_cluster("quorate-metrics", 3);
+/// Expects a ready cluster of three members, and deletes it. The test in [`crate::commands`] provides that cluster.
+pub fn each_cluster_and_member_has_metrics_until_it_is_deleted(namespace: &TestNamespace) {
     let of_cluster = format!(r#"etcd_namespace="{}",etcd_cluster="demo""#, namespace.kubectl.name());
     let scrape = || operator::metrics(&namespace.kubectl);
     let text = scrape();

@@ -64,7 +64,7 @@ fn wait_until_not_ready(namespace: &TestNamespace, node: &str) {
         .must(&["wait", "node", node, "--for=condition=Ready=Unknown", TIMEOUT_FLAG], "");
 }
 
-#[tag(gate, nodes)]
+#[tag(soak, nodes)]
 #[test]
 fn a_dead_node_is_named_and_its_member_is_replaced_once_the_node_is_out_of_service() {
     let namespace = cluster("quorate-dead", 3, LOCAL);

@@ -59,19 +59,19 @@ fn assert_repairs_after<Fault>(prefix: &str, fault: impl FnOnce(&Scenario) -> Fa
     assert_eq!(operator.exit_status(), None);
 }
 
-#[tag(gate, no_operator)]
+#[tag(soak, no_operator)]
 #[test]
 fn the_operator_notices_connections_that_lose_all_packets() {
     assert_repairs_after("quorate-dropped", |scenario| PacketLoss::start(scenario.proxy.port()));
 }
 
-#[tag(gate, no_operator)]
+#[tag(soak, no_operator)]
 #[test]
 fn the_operator_notices_dead_connections_that_a_proxy_keeps_open() {
     assert_repairs_after("quorate-frozen", |scenario| scenario.proxy.freeze_connections());
 }
 
-#[tag(gate, no_operator)]
+#[tag(soak, no_operator)]
 #[test]
 fn throttling_fails_no_reconcile_pass() {
     let scenario = Scenario::new("quorate-throttled");

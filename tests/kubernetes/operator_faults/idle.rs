@@ -14,7 +14,7 @@ use super::{scenario::Scenario, script::Script};
 /// database sizes are written a minute after that.
 const IDLE: Duration = Duration::from_secs(85);
 
-#[tag(gate, no_operator)]
+#[tag(soak, no_operator)]
 #[test]
 fn an_idle_cluster_is_observed_without_a_write() {
     let scenario = Scenario::new("quorate-idle");

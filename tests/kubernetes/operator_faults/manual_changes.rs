@@ -35,7 +35,7 @@ fn recreate_pod(scenario: &Scenario, name: &str) {
     });
 }
 
-#[tag(gate, no_operator)]
+#[tag(soak, no_operator)]
 #[test]
 fn members_stay_managed_after_manual_changes_to_their_objects() {
     let scenario = Scenario::under_tls("quorate-people");
@@ -89,7 +89,7 @@ fn members_stay_managed_after_manual_changes_to_their_objects() {
     scenario.assert_nothing_lost();
 }
 
-#[tag(gate, no_operator)]
+#[tag(soak, no_operator)]
 #[test]
 fn an_exported_manifest_restores_its_cluster_despite_interruptions() {
     let scenario = Scenario::new("quorate-exported");

@@ -14,7 +14,7 @@ mod manual_changes;
 mod observation;
 pub mod operator;
 mod pagination;
-mod proxy;
+pub mod proxy;
 pub mod scenario;
 pub mod script;
 mod stale_lists;

@@ -26,7 +26,7 @@ fn reconciled(namespace: &TestNamespace) -> usize {
     list.items.iter().filter(reconciled).count()
 }
 
-#[tag(gate, no_operator)]
+#[tag(soak, no_operator)]
 #[test]
 fn clusters_on_later_pages_are_reconciled() {
     let namespace = TestNamespace::new("quorate-pages");

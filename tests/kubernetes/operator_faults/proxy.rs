@@ -71,7 +71,8 @@ impl Proxy {
     pub fn connect(&self, script: Script) -> (Arc<Connection>, String) {
         let mut connections = self.connections.lock().unwrap();
         let number = connections.len();
-        let connection = Arc::new(Connection::new(number as u64, script));
+        let seed = quorate_test::seed().wrapping_add(number as u64);
+        let connection = Arc::new(Connection::new(seed, script));
         connections.push(Arc::clone(&connection));
         (connection, format!("http://{}/{number}", self.address))
     }

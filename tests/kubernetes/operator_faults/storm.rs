@@ -21,7 +21,7 @@ fn storm() -> Script {
     Script { faults: 20, watches, ..Script::default() }
 }
 
-#[tag(gate, no_operator)]
+#[tag(gate, no_operator, write_load, seeded)]
 #[test]
 fn the_cluster_converges_after_a_fault_storm() {
     let scenario = Scenario::new("quorate-storm");

@@ -34,7 +34,7 @@ fn two_operators_without_leader_election_do_no_harm() {
     scenario.assert_nothing_lost();
 }
 
-#[tag(gate, no_operator)]
+#[tag(soak, no_operator)]
 #[test]
 fn only_the_leader_writes_and_an_unreadable_member_blocks_only_its_own_cluster() {
     let scenario = Scenario::new("quorate-elected");

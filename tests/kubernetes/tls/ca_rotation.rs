@@ -40,7 +40,7 @@ fn reload_delay(namespace: &TestNamespace, member: &str, known: &mut Process) ->
     (shows != *first).then(|| created.map(|created| created.elapsed()).unwrap_or_default())
 }
 
-#[tag(gate)]
+#[tag(soak, write_load)]
 #[test]
 fn cas_are_rotated_under_load() {
     let namespace = TestNamespace::new("quorate-tls-rotation");

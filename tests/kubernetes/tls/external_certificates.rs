@@ -54,6 +54,12 @@ fn leaf_since(namespace: &TestNamespace, authority: &Ca, side: &str, since: Time
         .unwrap()
 }
 
+/// Issues the client certificate with which the operator connects. It has no DNS names.
+fn operator_certificate(authority: &Ca) -> Issued {
+    let request = Request { common_name: "operator".into(), names: Vec::new() };
+    authority.issue(&request, Timestamp::now(), YEAR).unwrap()
+}
+
 /// Issues a server certificate that lacks the clientAuth extended key usage.
 fn server_only(namespace: &TestNamespace, authority: &Ca) -> Issued {
     let names = Certificate::read(&leaf(namespace, authority, "client").certificate)
@@ -101,6 +107,7 @@ pub fn member_files(namespace: &TestNamespace, file: &str) -> Vec<String> {
         .collect()
 }
 
+#[tag(slow)]
 #[test]
 fn certificates_in_secrets_are_validated_used_and_rotated() {
     let namespace = TestNamespace::new("quorate-tls-given");
@@ -108,12 +115,10 @@ fn certificates_in_secrets_are_validated_used_and_rotated() {
     eventually("the missing Secret is reported", || reported(&namespace, "Secret my-peer is missing"));
     assert!(namespace.names().is_empty(), "no member may be created");
     let old = authority("old");
-    let client = Request { common_name: "operator".into(), names: Vec::new() };
-    let mine = |authority: &Ca| authority.issue(&client, Timestamp::now(), YEAR).unwrap();
     let peer = leaf(&namespace, &old, "peer");
-    apply_secret(&namespace, "my-peer", old.certificate(), &mine(&old));
+    apply_secret(&namespace, "my-peer", old.certificate(), &operator_certificate(&old));
     apply_secret(&namespace, "my-server", old.certificate(), &leaf(&namespace, &old, "client"));
-    apply_secret(&namespace, "my-client", old.certificate(), &mine(&old));
+    apply_secret(&namespace, "my-client", old.certificate(), &operator_certificate(&old));
     eventually("the missing DNS names are reported", || {
         reported(&namespace, "Secret my-peer: tls.crt is not valid for *.demo-peers.")
     });
@@ -168,13 +173,35 @@ fn certificates_in_secrets_are_validated_used_and_rotated() {
     });
     assert_eq!(restarts(&namespace), before, "no member may be restarted");
 
-    // A new CA replaces the old one in a single edit. The peers' CA comes from a separate bundle.
-    let (new, load) = (authority("new"), namespace.load(20));
-    apply_secret(&namespace, "my-peer", "", &leaf(&namespace, &new, "peer"));
-    apply_secret(&namespace, "my-server", new.certificate(), &leaf(&namespace, &new, "client"));
-    apply_secret(&namespace, "my-client", "", &mine(&new));
+    replace_the_ca(&namespace);
+    assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
+}
+
+#[tag(soak, write_load)]
+#[test]
+fn the_ca_in_secrets_is_replaced_under_load() {
+    let namespace = TestNamespace::new("quorate-tls-new-ca");
+    let old = authority("old");
+    apply_secret(&namespace, "my-peer", old.certificate(), &leaf(&namespace, &old, "peer"));
+    apply_secret(&namespace, "my-server", old.certificate(), &leaf(&namespace, &old, "client"));
+    apply_secret(&namespace, "my-client", old.certificate(), &operator_certificate(&old));
+    namespace.apply_spec("demo", SECRETS);
+    namespace.wait_ready("demo", 3);
+
+    let load = namespace.load(20);
+    replace_the_ca(&namespace);
+    planned("external CA rotation", &load.finish());
+}
+
+/// Replaces the CA of a cluster with the spec [`SECRETS`] in a single edit. The peers' CA comes from a separate bundle.
+fn replace_the_ca(namespace: &TestNamespace) {
+    let new = authority("new");
+    apply_secret(namespace, "my-peer", "", &leaf(namespace, &new, "peer"));
+    apply_secret(namespace, "my-server", new.certificate(), &leaf(namespace, &new, "client"));
+    apply_secret(namespace, "my-client", "", &operator_certificate(&new));
     namespace.apply_spec("demo", &SECRETS.replace("my-peer", "my-peer, caBundle: {secretName: my-server}"));
-    let uses = |file: &str, text: &str| member_files(&namespace, file).iter().all(|item| item == text);
+
+    let uses = |file: &str, text: &str| member_files(namespace, file).iter().all(|item| item == text);
     let elapsed = namespace.wait_up_to("demo", "the old CA is removed", ROLLOUT_TIMEOUT, |status| {
         status.updated_members == 3
             && status.is("Ready")
@@ -183,13 +210,11 @@ fn certificates_in_secrets_are_validated_used_and_rotated() {
             && uses("client-ca.crt", new.certificate())
     });
     println!("no member trusts the old CA: {:.1} s", elapsed.as_secs_f64());
-    planned("external CA rotation", &load.finish());
-    assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
 }
 
 /// With authentication enabled and no client certificate, etcd rejects most of the operator's requests and
 /// returns the member list only to peers.
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn authentication_with_external_peer_certificates_keeps_all_members_in_service() {
     let namespace = TestNamespace::new("quorate-tls-users");
@@ -230,13 +255,12 @@ fn authentication_with_external_peer_certificates_keeps_all_members_in_service()
     });
 }
 
-#[tag(gate)]
+#[tag(soak, object_store)]
 #[test]
 fn server_side_tls_with_certificates_in_secrets_is_never_open_during_a_restore() {
     let home = TestNamespace::new("quorate-tls-server-only");
     let authority = authority("ours");
-    let operator = Request { common_name: "operator".into(), names: Vec::new() };
-    let operator = authority.issue(&operator, Timestamp::now(), YEAR).unwrap();
+    let operator = operator_certificate(&authority);
     apply_secret(&home, "my-server", authority.certificate(), &leaf(&home, &authority, "client"));
     apply_secret(&home, "my-client", authority.certificate(), &operator);
     let apply = |manifest: &str| home.kubectl.must(&["apply", "--filename", "-"], manifest);
@@ -276,7 +300,7 @@ fn server_side_tls_with_certificates_in_secrets_is_never_open_during_a_restore()
 }
 
 /// The operator's etcd user is the common name of its certificate, and a backup has the users of its time.
-#[tag(gate)]
+#[tag(soak, object_store)]
 #[test]
 fn a_backup_is_restored_after_a_change_of_the_source() {
     let (home, authority) = (TestNamespace::new("quorate-tls-renamed"), authority("ours"));
@@ -334,7 +358,7 @@ fn a_backup_is_restored_after_a_change_of_the_source() {
 }
 
 /// Only the operator can replace the lost member, and only a new certificate gives the operator the role for that.
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_corrected_certificate_is_used_while_a_member_is_down() {
     let (home, authority) = (TestNamespace::new("quorate-tls-locked-out"), authority("ours"));

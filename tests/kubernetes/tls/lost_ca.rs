@@ -7,15 +7,23 @@ use quorate_test::{
     tag,
 };
 
-use super::{eventually, restarts};
+use super::{
+    MANAGED, eventually, restarts, secrets::without_any_secret_no_pod_is_deleted_and_the_advice_works,
+};
+use crate::helpers::cluster;
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
-fn a_lost_or_corrupt_ca_is_reported_and_not_regenerated() {
-    let namespace = TestNamespace::new("quorate-tls-authority");
-    namespace.apply_spec("demo", "size: 3");
-    namespace.wait_ready("demo", 3);
-    let before = restarts(&namespace);
+fn a_cluster_outlasts_the_loss_of_a_ca_and_of_all_secrets() {
+    let namespace = cluster("quorate-tls-authority", MANAGED);
+
+    a_lost_or_corrupt_ca_is_reported_and_not_regenerated(&namespace);
+    without_any_secret_no_pod_is_deleted_and_the_advice_works(&namespace);
+}
+
+/// Deletes one CA and corrupts the other, and puts each back.
+fn a_lost_or_corrupt_ca_is_reported_and_not_regenerated(namespace: &TestNamespace) {
+    let before = restarts(namespace);
     let ready = |expected: &str| {
         let status = namespace.status("demo");
         status
@@ -25,7 +33,7 @@ fn a_lost_or_corrupt_ca_is_reported_and_not_regenerated() {
     let mut stored = namespace.wait_for(namespace.api::<Secret>().get("demo-peer-ca")).unwrap();
     namespace.kubectl.must(&["delete", "secret", "demo-peer-ca"], "");
     eventually("the lost CA is reported", || ready("False"));
-    assert!(secret(&namespace, "demo-peer-ca").is_none(), "the CA must not be regenerated");
+    assert!(secret(namespace, "demo-peer-ca").is_none(), "the CA must not be regenerated");
     assert!(namespace.status("demo").is("Available"));
     (stored.metadata.uid, stored.metadata.resource_version, stored.metadata.managed_fields) =
         (None, None, None);
@@ -34,7 +42,7 @@ fn a_lost_or_corrupt_ca_is_reported_and_not_regenerated() {
         .unwrap();
     eventually("the condition clears after the Secret is restored", || ready("True"));
 
-    let stored = secret(&namespace, "demo-client-ca").unwrap();
+    let stored = secret(namespace, "demo-client-ca").unwrap();
     let authority = format!("{}.crt", stored["issuer"].trim());
     let write = |text: &str| {
         let change = serde_json::json!({ "stringData": { (authority.as_str()): text } }).to_string();
@@ -49,13 +57,13 @@ fn a_lost_or_corrupt_ca_is_reported_and_not_regenerated() {
         })
     });
     assert_eq!(
-        secret(&namespace, "demo-client-ca").unwrap()[&authority],
+        secret(namespace, "demo-client-ca").unwrap()[&authority],
         "garbage",
         "the CA must not be regenerated"
     );
     assert!(namespace.status("demo").is("Available"));
     write(&stored[&authority]);
     eventually("the condition clears after the Secret is fixed", || ready("True"));
-    assert_eq!(restarts(&namespace), before, "no member may be restarted");
+    assert_eq!(restarts(namespace), before, "no member may be restarted");
     assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
 }

@@ -32,6 +32,8 @@ use rustls::{
 
 use crate::load_report::planned;
 
+/// TLS only.
+const MANAGED: &str = "size: 3\ntls: {peer: {mode: Managed}, client: {mode: Managed}}";
 /// TLS, plus the plain-text client port.
 pub const MANAGED_WITH_PLAINTEXT: &str =
     "size: 3\ntls: {peer: {mode: Managed}, client: {mode: Managed, plaintext: true}}";
@@ -254,10 +256,7 @@ fn a_cluster_uses_tls_by_default_and_member_secrets_are_repaired() {
     assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
 }
 
-/// TLS only.
-const MANAGED: &str = "size: 3\ntls: {peer: {mode: Managed}, client: {mode: Managed}}";
-
-#[tag(gate)]
+#[tag(gate, write_load)]
 #[test]
 fn a_cluster_moves_to_tls_and_back_under_load() {
     let namespace = TestNamespace::with_cluster("quorate-tls-moves", 3);
@@ -301,7 +300,7 @@ fn a_cluster_moves_to_tls_and_back_under_load() {
     assert_eq!(namespace.names(), names, "no member may be replaced");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_secret_of_another_owner_is_not_modified() {
     let namespace = TestNamespace::new("quorate-tls-foreign");

@@ -5,15 +5,13 @@ use quorate_pki::{Ca, Certificate, Issued, SecretKey};
 use quorate_test::{kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace, tag};
 
 use super::{
-    DISABLED,
+    DISABLED, MANAGED,
     external_certificates::{apply_secret, authority, leaf, member_files},
 };
 use crate::{
     helpers::{assert_key_is_kept, cluster, linger, wait_for},
     migration::adoption::{delete, until},
 };
-
-const MANAGED: &str = "size: 3\ntls: {peer: {mode: Managed}, client: {mode: Managed}}";
 
 /// Secrets are not watched, so an idle cluster would notice a change only after up to a minute.
 fn wake(namespace: &TestNamespace) {
@@ -23,10 +21,8 @@ fn wake(namespace: &TestNamespace) {
         .must(&["annotate", "--overwrite", "etcd", "demo", &format!("woken={}", Timestamp::now())], "");
 }
 
-#[tag(gate)]
-#[test]
-fn without_any_secret_no_pod_is_deleted_and_the_advice_works() {
-    let namespace = cluster("quorate-no-secrets", MANAGED);
+/// Expects a cluster from [`cluster`] with managed TLS. The test in [`super::lost_ca`] provides it.
+pub fn without_any_secret_no_pod_is_deleted_and_the_advice_works(namespace: &TestNamespace) {
     let (member, pods) = (namespace.follower(), namespace.pod_uids());
     let secret = format!("{member}-tls");
     // The CAs go first, so that no member's Secret is recreated in between.
@@ -34,24 +30,24 @@ fn without_any_secret_no_pod_is_deleted_and_the_advice_works() {
         .kubectl
         .must(&["delete", "secret", "demo-peer-ca", "demo-client-ca"], "");
     namespace.kubectl.must(&["delete", "secret", "--all"], "");
-    wake(&namespace);
+    wake(namespace);
     let lost = ["False AuthorityLost", &secret, "spec.bootstrap.adopt"];
-    wait_for(&namespace, "CertificatesReady", &lost);
+    wait_for(namespace, "CertificatesReady", &lost);
     namespace.apply("demo", DISABLED);
-    wait_for(&namespace, "Progressing", &["would fail: cannot create Secret demo-"]);
+    wait_for(namespace, "Progressing", &["would fail: cannot create Secret demo-"]);
     linger();
-    wait_for(&namespace, "CertificatesReady", &lost);
+    wait_for(namespace, "CertificatesReady", &lost);
     assert_eq!(namespace.pod_uids(), pods);
     namespace.delete_pod(&member);
-    wait_for(&namespace, "Degraded", &[&format!("cannot create Secret {secret}")]);
+    wait_for(namespace, "Degraded", &[&format!("cannot create Secret {secret}")]);
 
-    delete(&namespace);
+    delete(namespace);
     namespace.apply("demo", &format!("{MANAGED}\nbootstrap: {{adopt: true}}"));
     namespace.wait_applied();
-    assert_key_is_kept(&namespace);
+    assert_key_is_kept(namespace);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn lost_cas_are_replaced_by_disabling_and_enabling_tls() {
     let namespace = cluster("quorate-no-cas", MANAGED);
@@ -95,7 +91,7 @@ fn with_malformed_policies(ca: &Ca, like: &Issued) -> Issued {
     }
 }
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn a_certificate_is_verified_and_must_work_on_one_member_first() {
     let (namespace, ca) = (TestNamespace::new("quorate-trial"), authority("ours"));

@@ -7,103 +7,84 @@ use quorate_test::{etcd::EXTREME_OPTIONS, kubernetes::namespace::TestNamespace, 
 
 use crate::{nodes::reported, storage};
 
-/// How long after applying a spec the test corrects it. At the late correction, the kubelet is already
-/// backing off.
-pub const LATE_CORRECTION: Duration = Duration::from_secs(45);
+/// How long after applying a spec the test corrects it, as an administrator would. At the late correction, the kubelet is
+/// already backing off.
+const EARLY_CORRECTION: Duration = Duration::from_secs(15);
+const LATE_CORRECTION: Duration = Duration::from_secs(45);
 
-/// Applies a wrong spec, waits until a condition contains `expected`, and checks that the cluster recovers with
-/// the corrected spec.
-pub fn assert_reported_and_recovers(
-    prefix: &str,
-    wrong: &str,
-    expected: &[&str],
-    right: &str,
-    noticed: Duration,
-) {
-    let namespace = TestNamespace::new(prefix);
+/// Applies a wrong spec to a cluster that has never started, and waits until a condition contains all of `expected`.
+/// Returns when the spec is as old as `noticed`.
+fn assert_reported(namespace: &TestNamespace, wrong: &str, expected: &[&str], noticed: Duration) {
     namespace.apply("demo", wrong);
     let reported = namespace.wait("demo", &format!("{expected:?} in a condition"), |status| {
-        let output = status
+        let is_reported = status
             .conditions
             .iter()
             .any(|condition| expected.iter().all(|fragment| condition.message.contains(fragment)));
-        output && !status.is("Ready") && !status.is("Available")
+        is_reported && !status.is("Ready") && !status.is("Available")
     });
-    // Simulate the time that an administrator takes to notice and fix the mistake.
+    println!("{expected:?}: reported after {:.1} s", reported.as_secs_f64());
+
     std::thread::sleep(noticed.saturating_sub(reported));
+}
+
+/// Applies the corrected spec, and checks that the cluster starts.
+fn assert_recovers(namespace: &TestNamespace, right: &str) {
     namespace.apply("demo", right);
-    let recovered =
-        namespace.wait("demo", "recovered", |status| status.is("Ready") && status.ready_members == 3);
-    println!(
-        "{prefix}: reported after {:.1} s, recovered after {:.1} s",
-        reported.as_secs_f64(),
-        recovered.as_secs_f64()
-    );
+    let recovered = namespace.wait_ready("demo", 3);
+    println!("recovered after {:.1} s", recovered.as_secs_f64());
+
     namespace.wait_for_pvcs();
-    assert_eq!(namespace.pvcs().len(), 3, "the failed attempt must leave no PVC behind");
+    assert_eq!(namespace.pvcs().len(), 3, "a failed attempt must leave no PVC behind");
 }
 
+/// Each mistake shows only after the operator has replaced the previous one.
+#[tag(slow)]
 #[test]
-fn an_image_that_cannot_be_pulled() {
-    assert_reported_and_recovers(
-        "quorate-image",
-        "size: 3\nimage: localhost:1/etcd:v0.0.0",
-        &["localhost:1/etcd:v0.0.0"],
-        "size: 3",
-        LATE_CORRECTION,
-    );
+fn a_new_cluster_reports_one_mistake_after_another_and_then_starts() {
+    let namespace = TestNamespace::new("quorate-mistakes");
+
+    let refused = "size: 3\npodTemplate: {spec: {containers: [{name: ectd}]}}";
+    let expected = ["Pod cannot be created", "image: Required value"];
+    assert_reported(&namespace, refused, &expected, EARLY_CORRECTION);
+
+    let unschedulable = "size: 3\npodTemplate: {spec: {nodeSelector: {disk: made-of-cheese}}}";
+    assert_reported(&namespace, unschedulable, &["scheduled"], EARLY_CORRECTION);
+
+    let no_image = "size: 3\nimage: localhost:1/etcd:v0.0.0";
+    assert_reported(&namespace, no_image, &["localhost:1/etcd:v0.0.0"], LATE_CORRECTION);
+
+    assert_recovers(&namespace, "size: 3");
 }
 
-const EARLY_CORRECTION: Duration = Duration::from_secs(15);
-
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_version_that_has_no_image() {
-    let (wrong, right) = ("size: 3\nversion: 3.6.99", "size: 3\nversion: 3.6.18");
-    assert_reported_and_recovers("quorate-version", wrong, &["v3.6.99"], right, LATE_CORRECTION);
+    let namespace = TestNamespace::new("quorate-version");
+
+    assert_reported(&namespace, "size: 3\nversion: 3.6.99", &["v3.6.99"], LATE_CORRECTION);
+    assert_recovers(&namespace, "size: 3\nversion: 3.6.18");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_storage_class_that_does_not_exist() {
-    let [wrong, right] = ["no-such-class", "standard"].map(|class| storage::spec(class, "1Gi"));
-    assert_reported_and_recovers("quorate-class", &wrong, &["unbound"], &right, EARLY_CORRECTION);
+    let namespace = TestNamespace::new("quorate-class");
+
+    assert_reported(&namespace, &storage::spec("no-such-class", "1Gi"), &["unbound"], EARLY_CORRECTION);
+    assert_recovers(&namespace, &storage::spec("standard", "1Gi"));
 }
 
-#[tag(gate)]
-#[test]
-fn a_pod_that_cannot_be_scheduled() {
-    assert_reported_and_recovers(
-        "quorate-unschedulable",
-        "size: 3\npodTemplate: {spec: {nodeSelector: {disk: made-of-cheese}}}",
-        &["scheduled"],
-        "size: 3",
-        EARLY_CORRECTION,
-    );
-}
-
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_pod_template_that_is_invalid() {
-    assert_reported_and_recovers(
-        "quorate-template",
-        "size: 3\npodTemplate: {spec: {containers: [{name: etcd, resources: {requests: {cpu: plenty}}}]}}",
-        &["Pod cannot be created", r#"requests.cpu: "plenty" is not a quantity"#],
-        "size: 3",
-        EARLY_CORRECTION,
-    );
-}
+    let namespace = TestNamespace::new("quorate-template");
+    let wrong =
+        "size: 3\npodTemplate: {spec: {containers: [{name: etcd, resources: {requests: {cpu: plenty}}}]}}";
+    let expected = ["Pod cannot be created", r#"requests.cpu: "plenty" is not a quantity"#];
 
-#[tag(gate)]
-#[test]
-fn a_pod_that_the_api_server_refuses() {
-    assert_reported_and_recovers(
-        "quorate-container",
-        "size: 3\npodTemplate: {spec: {containers: [{name: ectd}]}}",
-        &["Pod cannot be created", "image: Required value"],
-        "size: 3",
-        EARLY_CORRECTION,
-    );
+    assert_reported(&namespace, wrong, &expected, EARLY_CORRECTION);
+    assert_recovers(&namespace, "size: 3");
 }
 
 /// Waits until the current generation of the cluster is stalled, and `Ready` has the `cause`.
@@ -121,7 +102,7 @@ fn wait_stalled(namespace: &TestNamespace, cause: &str) {
     assert!(!namespace.status("demo").is("SpecApplied"));
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_object_that_the_api_server_calls_invalid_stalls_the_cluster() {
     let namespace = TestNamespace::new("quorate-invalid");
@@ -137,7 +118,7 @@ fn an_object_that_the_api_server_calls_invalid_stalls_the_cluster() {
     assert!(namespace.status("demo").condition("Stalled").is_none());
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_denied_object_stalls_the_cluster() {
     let namespace = TestNamespace::new("quorate-denied");
@@ -150,7 +131,7 @@ fn a_denied_object_stalls_the_cluster() {
     namespace.wait_applied();
 }
 
-#[tag(gate, alone)]
+#[tag(soak, alone)]
 #[test]
 fn extreme_options_can_be_reverted() {
     let namespace = TestNamespace::with_cluster("quorate-extreme", 3);
@@ -167,7 +148,7 @@ fn extreme_options_can_be_reverted() {
 /// One more than the number of clusters that the operator reconciles concurrently.
 const STUCK: usize = 17;
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn clusters_that_are_stuck_do_not_block_other_clusters() {
     let namespace = TestNamespace::with_cluster("quorate-stuck", 3);
@@ -195,7 +176,7 @@ fn clusters_that_are_stuck_do_not_block_other_clusters() {
     }
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn etcd_variables_from_a_secret_are_reported_as_ignored() {
     let namespace = TestNamespace::new("quorate-env-from");

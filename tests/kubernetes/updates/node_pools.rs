@@ -70,7 +70,7 @@ fn put_key(namespace: &TestNamespace) {
         .must(&["exec", &leader, "--container=etcd", "--", "etcdctl", "put", "key", "kept"], "");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_edit_waits_for_a_node_that_an_autoscaler_adds() {
     let namespace = TestNamespace::with_cluster("quorate-autoscaler", 3);
@@ -94,7 +94,7 @@ fn an_edit_waits_for_a_node_that_an_autoscaler_adds() {
     assert_eq!(namespace.pod_uid(&pending), pod);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_rejected_edit_is_applied_when_the_known_good_pool_is_gone() {
     let namespace = TestNamespace::new("quorate-pools");

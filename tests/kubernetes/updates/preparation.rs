@@ -18,7 +18,7 @@ podTemplate:
       volumeMounts: [{name: settings, mountPath: /settings}]
       env: [{name: TOKEN, valueFrom: {secretKeyRef: {name: token, key: value}}}]";
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_update_waits_for_its_secrets_its_configmaps_admission_and_quota() {
     let namespace = cluster("quorate-prepared", "size: 3");
@@ -56,7 +56,7 @@ fn an_update_waits_for_its_secrets_its_configmaps_admission_and_quota() {
     wait_for(&namespace, "Degraded", &["its Pod has not started", "ConfigMap settings"]);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_member_is_not_removed_for_a_successor_whose_pod_would_be_refused() {
     let namespace = cluster("quorate-successor", "size: 3");
@@ -73,7 +73,7 @@ fn a_member_is_not_removed_for_a_successor_whose_pod_would_be_refused() {
     wait_until_replaced(&namespace, &[member]);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn altered_pvcs_and_etcdmembers_are_reported_instead_of_being_replaced_forever() {
     let namespace = cluster("quorate-mutated", &storage::spec("standard", "1Gi"));
@@ -103,7 +103,7 @@ fn altered_pvcs_and_etcdmembers_are_reported_instead_of_being_replaced_forever()
     assert_eq!(namespace.members().iter().map(|member| member.spec.serial).max(), Some(4));
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_member_that_is_removed_first_gets_a_successor_without_the_rejected_edit() {
     let namespace = cluster("quorate-rejected", "size: 3");

@@ -1,12 +1,11 @@
-//! Rolling updates and restarts: changed flags and versions, and wrong images and flags.
+//! Rolling updates: changed flags and versions, and wrong images and flags.
 
 use std::time::Duration;
 
-use jiff::Timestamp;
 use quorate_api::EtcdCluster;
 use quorate_test::{
     SECONDS,
-    etcd::{WRONG_OPTIONS, wait_until},
+    etcd::WRONG_OPTIONS,
     kubernetes::namespace::{IN_PLAIN_TEXT, TestNamespace},
     load::{RATE, connect},
     tag,
@@ -94,45 +93,10 @@ fn stops_at_one(namespace: &TestNamespace, description: &str, spec: &str, expect
     assert_eq!(untouched(), 2, "{description}: two members must be unchanged");
 }
 
-/// Expects a cluster whose members have all been restarted.
-fn restarts_skip_the_initial_check_unless_it_is_required(namespace: &TestNamespace) {
-    let was_checked = |name: &str| {
-        namespace
-            .kubectl
-            .must(&["logs", name, "--container=etcd"], "")
-            .contains("starting initial corruption check")
-    };
-    assert!(!namespace.names().iter().any(|name| was_checked(name)));
-
-    let pods = namespace.pod_uids();
-    namespace.apply("demo", "size: 3\netcd: {initialCorruptionCheck: true}");
-    namespace.wait_applied();
-    assert_eq!(namespace.pod_uids(), pods, "the edit restarts no member");
-
-    // A start skips the check unless both peers respond within a second, and the DNS cache may still have their old addresses.
-    let follower = namespace.follower();
-    wait_until("a planned restart runs the check", || {
-        namespace.quorate(&["restart", &follower, "--wait"]);
-        was_checked(&follower)
-    });
-}
-
-#[tag(write_load)]
+#[tag(slow)]
 #[test]
-fn members_restart_one_at_a_time_and_a_bad_update_stops_at_one_member() {
-    let namespace = TestNamespace::with_cluster("quorate-again", 3);
-    let previous = namespace.pod_uids();
-    let load = namespace.load(RATE);
-    let now = format!("quorate.dev/restartedAt={}", Timestamp::now());
-    namespace.kubectl.must(&["annotate", "etcd", "demo", &now], "");
-    let elapsed = namespace.wait_up_to("demo", "all restarted", ROLLOUT_TIMEOUT, |status| {
-        status.is("Ready") && namespace.pod_uids().iter().all(|uid| uid.is_some() && !previous.contains(uid))
-    });
-    println!("quorate.dev/restartedAt: {:.1} s", elapsed.as_secs_f64());
-    let outcome = load.finish();
-    planned("all restarted", &outcome);
-    outcome.assert_drained(3);
-    restarts_skip_the_initial_check_unless_it_is_required(&namespace);
+fn a_bad_update_stops_at_one_member() {
+    let namespace = TestNamespace::with_cluster("quorate-bad-update", 3);
 
     let previous = namespace.pod_uids();
     for (options, error) in WRONG_OPTIONS.last_chunk::<2>().unwrap() {
@@ -192,7 +156,7 @@ impl Rolled<'_> {
         done: impl Fn(&TestNamespace) -> bool,
     ) {
         let namespace = self.namespace;
-        let load = namespace.load(50);
+        let load = namespace.load(RATE);
         let before = term(namespace);
         self.served.wait_for(3);
         self.served.min_ready();
@@ -261,12 +225,18 @@ fn assert_version_kept_when_unset(namespace: &TestNamespace, flags: &str) {
     assert_eq!((namespace.pod_uids(), status.version), before);
 }
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
-fn a_quota_below_the_size_of_the_database_reaches_no_member() {
-    let namespace = TestNamespace::new("quorate-quota");
-    namespace.apply("demo", "size: 3");
-    namespace.wait_ready("demo", 3);
+fn a_withdrawn_upgrade_and_a_quota_that_is_too_low_leave_no_trace() {
+    let namespace = TestNamespace::with_cluster("quorate-withdrawn", 3);
+
+    removing_the_version_reverts_an_upgrade_that_has_not_reached_every_member(&namespace);
+    namespace.wait_applied();
+    a_quota_below_the_size_of_the_database_reaches_no_member(&namespace);
+}
+
+/// The quota is rejected while the cluster runs, and again when it wakes up.
+fn a_quota_below_the_size_of_the_database_reaches_no_member(namespace: &TestNamespace) {
     let put = |key: &str, bytes: usize| {
         let url = format!("http://{}:2379", namespace.address(&namespace.leader()));
         namespace
@@ -300,12 +270,8 @@ fn a_quota_below_the_size_of_the_database_reaches_no_member() {
     );
 }
 
-#[tag(gate)]
-#[test]
-fn removing_the_version_reverts_an_upgrade_that_has_not_reached_every_member() {
-    let namespace = TestNamespace::new("quorate-unset");
-    namespace.apply("demo", "size: 3");
-    namespace.wait_ready("demo", 3);
+/// Expects a cluster whose spec has no version.
+fn removing_the_version_reverts_an_upgrade_that_has_not_reached_every_member(namespace: &TestNamespace) {
     let old = namespace.status("demo").version;
     let upgraded = || {
         let members = namespace.members();
@@ -326,7 +292,7 @@ fn removing_the_version_reverts_an_upgrade_that_has_not_reached_every_member() {
     assert_eq!(upgraded(), 0);
 }
 
-#[tag(gate)]
+#[tag(gate, write_load)]
 #[test]
 fn flags_and_versions_roll_under_load() {
     let namespace = TestNamespace::new("quorate-roll");

@@ -15,7 +15,7 @@ podTemplate:
       command: [etcdctl, --endpoints=127.0.0.1:2379, --dial-timeout=10m, watch, --rev=1, crash, --, /missing]
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}";
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_crash_looping_sidecar_is_reported_and_its_removal_ends_the_outage() {
     let namespace = TestNamespace::new("quorate-unready");

@@ -4,6 +4,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_test::{kubernetes::namespace::TestNamespace, load::RATE, tag};
 
+use super::restarts::members_restart_one_at_a_time;
 use crate::load_report::planned;
 
 fn template(label: &str, memory: &str) -> String {
@@ -35,16 +36,23 @@ pub fn memory(pod: &Pod) -> Option<String> {
 
 #[tag(oldest, write_load)]
 #[test]
-fn labels_and_resources_change_in_place_and_an_invalid_label_stops_at_one_member() {
+fn labels_and_resources_change_in_place_and_members_restart_on_request() {
     let namespace = TestNamespace::new("quorate-soft");
     namespace.apply("demo", &template("red", "512Mi"));
     namespace.wait_ready("demo", 3);
+
+    labels_and_resources_change_in_place_and_an_invalid_label_stops_at_one_member(&namespace);
+    members_restart_one_at_a_time(&namespace, &template("green", "768Mi"));
+}
+
+/// Expects the label `red` and 512Mi, and leaves the label `green` and 768Mi.
+fn labels_and_resources_change_in_place_and_an_invalid_label_stops_at_one_member(namespace: &TestNamespace) {
     let uids = |pods: &[Pod]| pods.iter().map(|pod| pod.uid()).collect::<Vec<_>>();
-    let before = uids(&pods(&namespace));
+    let before = uids(&pods(namespace));
     let load = namespace.load(RATE);
     namespace.apply("demo", &template("blue", "768Mi"));
     let elapsed = namespace.wait("demo", "labels and resources", |status| {
-        let all = pods(&namespace);
+        let all = pods(namespace);
         status.is("Ready")
             && status.is("SpecApplied")
             && all
@@ -56,7 +64,7 @@ fn labels_and_resources_change_in_place_and_an_invalid_label_stops_at_one_member
             && all.iter().all(|pod| memory(pod).as_deref() == Some("768Mi"))
     });
     planned("labels and resources", &load.finish());
-    let after = pods(&namespace);
+    let after = pods(namespace);
     assert_eq!(uids(&after), before, "no Pod may be recreated");
     let restarts = after
         .iter()
@@ -75,18 +83,18 @@ fn labels_and_resources_change_in_place_and_an_invalid_label_stops_at_one_member
             .condition("Progressing")
             .is_some_and(|condition| condition.reason == "RolloutStopped")
     });
-    assert_eq!(uids(&pods(&namespace)), before, "no Pod may be deleted");
+    assert_eq!(uids(&pods(namespace)), before, "no Pod may be deleted");
     namespace.apply("demo", &template("green", "768Mi"));
     namespace.wait("demo", "recovered", |status| {
         status.is("Ready")
             && status.is("SpecApplied")
-            && pods(&namespace)
+            && pods(namespace)
                 .iter()
                 .all(|pod| pod.labels().get("team").is_some_and(|team| team == "green"))
     });
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_limit_removed_from_the_spec_is_removed_from_every_pod() {
     let namespace = TestNamespace::new("quorate-limit");
@@ -109,7 +117,7 @@ fn a_limit_removed_from_the_spec_is_removed_from_every_pod() {
     });
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_new_checksum_or_restart_time_restarts_every_member_and_an_unchanged_one_none() {
     let namespace = TestNamespace::new("quorate-checksum");

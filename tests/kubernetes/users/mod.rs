@@ -45,7 +45,7 @@ fn client<'n>(home: &'n TestNamespace, of: &TestNamespace) -> impl Fn(&str) -> b
     }
 }
 
-#[tag(oldest)]
+#[tag(oldest, slow)]
 #[test]
 fn user_access_is_granted_and_revoked_across_an_upgrade() {
     let [home, other] = ["quorate-users", "quorate-guest"].map(TestNamespace::new);
@@ -89,7 +89,7 @@ fn user_access_is_granted_and_revoked_across_an_upgrade() {
     assert!(member.err.contains("permission denied"), "a member must not have a role: {}", member.err);
 }
 
-#[tag(oldest)]
+#[tag(gate, oldest)]
 #[test]
 fn credentials_need_a_mode_and_each_creation_has_a_new_password() {
     let home = TestNamespace::with_cluster("quorate-unenforced", 3);

@@ -15,7 +15,7 @@ const APPLY: [&str; 3] = ["apply", "--filename", "-"];
 const LIMIT: Duration = Duration::from_secs(900);
 const KEYS: [&str; 3] = ["etcd-ca.crt", "etcd.crt", "etcd.key"];
 
-#[tag(gate, object_store)]
+#[tag(gate, slow)]
 #[test]
 fn a_client_that_has_not_logged_in_gets_no_access_not_even_during_an_upgrade() {
     let home = TestNamespace::new("quorate-passwords");

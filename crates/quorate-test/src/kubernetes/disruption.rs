@@ -3,7 +3,7 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use super::namespace::TestNamespace;
+use super::namespace::{TestNamespace, assert_load_is_exclusive};
 use crate::{
     etcd::wait_until,
     load::{Load, RATE},
@@ -21,6 +21,8 @@ pub enum Disruption {
 /// Runs the disruption on a cluster without TLS. Returns a load for each follower's new Pod, which has written only to
 /// that Pod while the leader went down.
 pub fn disrupt(namespace: &TestNamespace, how: Disruption) -> Vec<Load> {
+    assert_load_is_exclusive();
+
     let leader = namespace.leader();
     let followers = Vec::from_iter(namespace.names().into_iter().filter(|name| *name != leader));
     let old_pods = namespace.pod_uids();

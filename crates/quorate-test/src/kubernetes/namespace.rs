@@ -388,13 +388,15 @@ impl TestNamespace {
         Arc::new(move || slices.lock().unwrap().values().flatten().cloned().collect())
     }
 
-    /// Starts writing `rate` keys per second to the endpoints of the client Service.
+    /// Starts writing `rate` keys per second to the endpoints of the client Service. The test needs the tag `write_load`.
     pub fn load(&self, rate: u32) -> Load {
         self.load_at(self.endpoints("demo"), PathBuf::new(), rate)
     }
 
     /// Like `load`, with the given endpoints. `tls` is the directory with the TLS client's files.
     pub fn load_at(&self, endpoints: Endpoints, tls: PathBuf, rate: u32) -> Load {
+        assert_load_is_exclusive();
+
         let start = Instant::now();
         while endpoints().len() < 3 {
             assert!(
@@ -405,7 +407,7 @@ impl TestNamespace {
             std::thread::sleep(POLL_INTERVAL);
         }
 
-        Load::secured(endpoints, tls, rate_or(rate))
+        Load::secured(endpoints, tls, rate)
     }
 }
 
@@ -482,12 +484,27 @@ pub fn until_all_gone() {
     });
 }
 
-/// Returns the puts per second from `QUORATE_E2E_RATE`, or `usual`. Set the variable when a test runs alone.
-pub fn rate_or(usual: u32) -> u32 {
-    std::env::var("QUORATE_E2E_RATE")
-        .ok()
-        .and_then(|rate| rate.parse().ok())
-        .unwrap_or(usual)
+/// Asserts that the tags of the current test keep other tests from starting a load at the same time. Two loads leave the
+/// API server and the kubelet too little CPU. A benchmark has no tags, and runs alone.
+pub(super) fn assert_load_is_exclusive() {
+    const EXCLUSIVE_TAGS: [&str; 5] = ["write_load", "alone", "nodes", "vm", "uninstalls"];
+
+    let Some(test) = test_name() else {
+        return;
+    };
+
+    let is_exclusive = test.split("__").skip(1).any(|tag| EXCLUSIVE_TAGS.contains(&tag));
+    assert!(is_exclusive, "{test} starts a write load on Kubernetes; give it the tag `write_load`");
+}
+
+/// Returns the path of the running test. Without cargo-nextest, only the test's own thread knows it.
+fn test_name() -> Option<String> {
+    if let Ok(name) = std::env::var("NEXTEST_TEST_NAME") {
+        return Some(name);
+    }
+
+    let thread = std::thread::current();
+    thread.name().filter(|name| name.contains("::")).map(str::to_owned)
 }
 
 pub fn runtime() -> tokio::runtime::Runtime {

@@ -107,7 +107,7 @@ impl Site {
     }
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn one_manifest_brings_back_the_data_the_cas_and_the_passwords() {
     let (site, gateway) = Site::start("quorate-lost");
@@ -163,7 +163,7 @@ fn one_manifest_brings_back_the_data_the_cas_and_the_passwords() {
     site.assert_clients_work(&gateway, &token, &site.password("app-etcd"));
 }
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn clients_work_after_a_password_change_a_restore_and_a_recovery() {
     let (site, gateway) = Site::start("quorate-relogin");

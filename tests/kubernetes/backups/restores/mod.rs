@@ -71,7 +71,7 @@ fn follow_advice(namespace: &TestNamespace, command: &str) {
     follow(namespace, &wait_for_reason(namespace, command));
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn a_stopped_survivor_is_compared_and_its_volume_can_be_deleted_afterward() {
     let namespace = TestNamespace::with_cluster("quorate-survivors", 5);
@@ -119,7 +119,7 @@ fn a_stopped_survivor_is_compared_and_its_volume_can_be_deleted_afterward() {
     assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "late");
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn a_database_is_recovered_if_no_wal_is_usable() {
     const VALUE: &str = "in-a-damaged-record";
@@ -145,7 +145,7 @@ fn a_database_is_recovered_if_no_wal_is_usable() {
     assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), VALUE);
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn the_advice_completes_a_restore_and_a_recovery_under_a_pvc_quota() {
     let namespace = TestNamespace::with_cluster("quorate-pvc-quota", 3);
@@ -169,7 +169,7 @@ fn the_advice_completes_a_restore_and_a_recovery_under_a_pvc_quota() {
     assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "kept");
 }
 
-#[tag(gate, object_store)]
+#[tag(gate, slow)]
 #[test]
 fn a_recovery_takes_nothing_unread_for_empty() {
     unread::run(&mut TestNamespace::new("quorate-unread"));

@@ -10,7 +10,7 @@ use quorate_test::{
 
 use crate::{backups::s3, migration::adoption::etcdctl};
 
-#[tag(gate, object_store)]
+#[tag(soak, object_store)]
 #[test]
 fn a_cluster_waits_for_the_replica_and_starts_from_an_extra_backup() {
     let (home, other) =

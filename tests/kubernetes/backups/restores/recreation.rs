@@ -117,7 +117,7 @@ impl Site {
     }
 }
 
-#[tag(gate, object_store, heavy)]
+#[tag(soak, object_store, heavy)]
 #[test]
 fn the_manifest_returns_from_the_pvcs_or_else_from_the_backups_or_else_is_new() {
     let site = Site::new("quorate-recreate");
@@ -159,7 +159,7 @@ fn the_manifest_returns_from_the_pvcs_or_else_from_the_backups_or_else_is_new() 
     assert_eq!(value(home), "");
 }
 
-#[tag(gate, object_store, heavy)]
+#[tag(soak, object_store, heavy)]
 #[test]
 fn pvcs_that_are_older_than_the_backups_are_refused() {
     let site = Site::new("quorate-outdated");
@@ -195,7 +195,7 @@ fn pvcs_that_are_older_than_the_backups_are_refused() {
     assert_eq!(value(home), "newer");
 }
 
-#[tag(gate, object_store, heavy)]
+#[tag(soak, object_store, heavy)]
 #[test]
 fn too_few_pvcs_with_data_are_refused_until_one_is_chosen() {
     let site = Site::new("quorate-minority");
@@ -248,7 +248,7 @@ impl Release {
     }
 }
 
-#[tag(gate, object_store, heavy)]
+#[tag(gate, slow)]
 #[test]
 fn a_release_returns_from_the_pvcs_or_else_from_the_backups_or_else_is_new() {
     let release = Release::new("quorate-reinstall");
@@ -277,7 +277,7 @@ fn a_release_returns_from_the_pvcs_or_else_from_the_backups_or_else_is_new() {
     assert_eq!(as_admin(&["get", "key", "--print-value-only"]), "kept");
 }
 
-#[tag(gate, object_store, heavy)]
+#[tag(soak, heavy)]
 #[test]
 fn a_failed_installation_is_not_in_the_way_of_the_next_one() {
     let release = Release::new("quorate-retry");

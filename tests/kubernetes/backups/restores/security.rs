@@ -49,17 +49,18 @@ fn recover_at_the_second_attempt(namespace: &TestNamespace, expected: Listen) {
     assert_eq!(etcdctl(namespace, &["get", "key", "--print-value-only"]), "kept");
 }
 
-#[tag(gate, object_store)]
+#[tag(gate, slow)]
 #[test]
-fn a_recovery_keeps_tls_on() {
-    let namespace = TestNamespace::new("quorate-stays-tls");
+fn a_recovery_keeps_tls_on_and_a_restore_keeps_authentication_on() {
+    let namespace = TestNamespace::new("quorate-stays-secure");
     namespace.apply_spec("demo", UNSET);
     namespace.wait_ready("demo", 3);
 
     recover_at_the_second_attempt(&namespace, Listen::Tls);
+    a_backup_from_before_authentication_does_not_turn_it_off(&namespace);
 }
 
-#[tag(gate, object_store)]
+#[tag(soak)]
 #[test]
 fn a_recovery_keeps_tls_off() {
     let namespace = TestNamespace::new("quorate-stays-plain");
@@ -73,13 +74,9 @@ fn a_recovery_keeps_tls_off() {
     recover_at_the_second_attempt(&namespace, Listen::Plain);
 }
 
-#[tag(gate, object_store)]
-#[test]
-fn a_backup_from_before_authentication_does_not_turn_it_off() {
-    let namespace = TestNamespace::new("quorate-stays-auth");
+/// Expects a cluster without authentication, and leaves it enabled.
+fn a_backup_from_before_authentication_does_not_turn_it_off(namespace: &TestNamespace) {
     namespace.kubectl.must(&["apply", "--filename", "-"], PVC);
-    namespace.apply_spec("demo", UNSET);
-    namespace.wait_ready("demo", 3);
     namespace.quorate(&["backup", "--claim=backups"]);
 
     namespace.apply_spec("demo", &format!("{UNSET}\nauth: {{mode: Enabled}}"));

@@ -10,7 +10,7 @@ use quorate_test::{
     tag,
 };
 
-use self::release::{self, Release, RemovedOperator};
+use self::release::{Release, RemovedOperator};
 
 pub const USER_CRD: &str = "crd/etcdusers.quorate.dev";
 pub const BACKUP_CRD: &str = "crd/etcdbackups.quorate.dev";

@@ -135,7 +135,7 @@ fn assert_no_failed_write(load: Load) {
     assert_eq!((outcome.rejected, outcome.lost), (0, 0));
 }
 
-#[tag(soak, cert_manager)]
+#[tag(soak, cert_manager, write_load)]
 #[test]
 fn certificates_are_renewed_and_follow_two_renewals_of_the_ca() {
     let namespace = TestNamespace::new("quorate-cert-manager");
@@ -199,7 +199,7 @@ fn certificates_are_renewed_and_follow_two_renewals_of_the_ca() {
     assert!(secret(&namespace, "demo-tls-source").is_none());
 }
 
-#[tag(soak, cert_manager)]
+#[tag(soak, cert_manager, write_load)]
 #[test]
 fn certificates_that_would_outlive_their_ca_are_renewed_early() {
     let namespace = TestNamespace::new("quorate-ca-expiry");
@@ -230,7 +230,7 @@ fn certificates_that_would_outlive_their_ca_are_renewed_early() {
     anonymous.assert_refused();
 }
 
-#[tag(soak, cert_manager)]
+#[tag(soak, cert_manager, write_load)]
 #[test]
 fn the_source_of_certificates_changes_without_plain_text() {
     let namespace = TestNamespace::new("quorate-tls-source");
