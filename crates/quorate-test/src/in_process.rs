@@ -69,8 +69,9 @@ pub enum AfterStep {
     Stop,
 }
 
-/// Gives a member that has just started time to create its files. A new reconciler would take the empty directory for lost
+/// Gives a member that has just started time to create its files. A new reconciler may take the empty directory for lost
 /// data, and start over with another member. That is safe, but a test that crashes after every start would never finish.
+/// `tests/local/crashes/first_start.rs` crashes the reconciler before the files exist.
 async fn until_data_exists(data: &Path) {
     // The start may have failed.
     let deadline = Instant::now() + Duration::from_secs(10);

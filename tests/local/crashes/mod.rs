@@ -3,4 +3,5 @@
 mod backup;
 mod chaos;
 mod every_step;
+mod first_start;
 mod keys;
