@@ -7,14 +7,22 @@ use quorate_standalone::supervisor::{cluster_dir::ClusterDir, lock::Lock};
 use quorate_test::{
     etcd::binary,
     load::{Load, RATE},
-    tag,
+    seed, tag,
     up::{Up, command, processes_below},
 };
 
 #[test]
-fn members_survive_a_killed_up_and_are_adopted_by_the_next() {
+fn members_outlive_up_until_they_are_stopped() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
+
+    members_survive_a_killed_up_and_are_adopted_by_the_next(&mut up);
+    a_reused_pid_is_not_mistaken_for_a_member(&mut up);
+    ctrl_c_stops_the_members_and_keeps_their_data(&mut up);
+    down_stops_members_whether_or_not_up_runs_and_wipes_on_request(&mut up);
+}
+
+fn members_survive_a_killed_up_and_are_adopted_by_the_next(up: &mut Up) {
     let mut before = up.processes();
     before.sort_unstable();
     let load = Load::start(&up.dir(), RATE);
@@ -32,10 +40,7 @@ fn members_survive_a_killed_up_and_are_adopted_by_the_next() {
     assert_eq!((outcome.lost, outcome.rejected), (0, 0), "{outcome}");
 }
 
-#[test]
-fn a_reused_pid_is_not_mistaken_for_a_member() {
-    let mut up = Up::start(&binary(Minor::V3_6), 3);
-    up.wait_ready(3);
+fn a_reused_pid_is_not_mistaken_for_a_member(up: &mut Up) {
     let name = up.follower();
     let other = up.names().into_iter().find(|item| *item != name).unwrap();
     up.kill();
@@ -55,12 +60,10 @@ fn a_reused_pid_is_not_mistaken_for_a_member() {
     bystander.kill().unwrap();
     bystander.wait().unwrap();
     assert!(up.names().contains(&other));
+    up.wait_ready(3);
 }
 
-#[test]
-fn ctrl_c_stops_the_members_and_keeps_their_data() {
-    let mut up = Up::start(&binary(Minor::V3_6), 3);
-    up.wait_ready(3);
+fn ctrl_c_stops_the_members_and_keeps_their_data(up: &mut Up) {
     let id = up.status().cluster_id;
     let load = Load::start(&up.dir(), RATE);
     std::thread::sleep(Duration::from_secs(1));
@@ -84,43 +87,9 @@ fn ctrl_c_stops_the_members_and_keeps_their_data() {
     up.wait_ready(3);
     assert_eq!(up.status().cluster_id, id);
     assert_eq!(load.finish().lost, 0);
-    a_deleted_directory_leaves_no_orphans(&mut up);
 }
 
-/// The members hold the last copy of the data, so they keep running until another `up` uses the directory.
-fn a_deleted_directory_leaves_no_orphans(up: &mut Up) {
-    let next = ClusterDir::new(up.dir().with_file_name("next"));
-    fs::create_dir(next.root()).unwrap();
-    let _other = Lock::take(&next).unwrap();
-    // A copy at the same path has older data, on which no member may be restarted.
-    let copy = up.dir().with_file_name("copy");
-    assert!(
-        Command::new("cp")
-            .arg("-a")
-            .args([up.dir(), copy.clone()])
-            .status()
-            .unwrap()
-            .success()
-    );
-    // Rename instead of deleting: a rename is atomic, and concurrent writes cannot make it fail.
-    fs::rename(up.dir(), up.dir().with_file_name("gone")).unwrap();
-    fs::rename(&copy, up.dir()).unwrap();
-    up.wait("the deletion is logged", Duration::from_secs(30), |_| {
-        up.log().contains("was deleted while its members were running")
-    });
-    assert_eq!(up.processes().len(), 3);
-    fs::rename(up.dir(), &copy).unwrap();
-    fs::rename(next.root(), up.dir()).unwrap();
-    assert_eq!(up.join(), Some(1));
-    let expected = "stopped the members: another `quorate up` is already running in";
-    assert!(up.log().contains(expected), "{}", up.log());
-    assert!(up.processes().is_empty());
-}
-
-#[test]
-fn down_stops_members_whether_or_not_up_runs_and_wipes_on_request() {
-    let mut up = Up::start(&binary(Minor::V3_6), 3);
-    up.wait_ready(3);
+fn down_stops_members_whether_or_not_up_runs_and_wipes_on_request(up: &mut Up) {
     let text = up.succeed(&["down"]);
     assert!(text.contains("kept their data"), "{text}");
     assert_eq!(up.join(), Some(0), "`up` exits successfully");
@@ -129,7 +98,7 @@ fn down_stops_members_whether_or_not_up_runs_and_wipes_on_request() {
     up.wait_ready(3);
     up.kill();
     assert_eq!(up.processes().len(), 3);
-    a_copied_directory_does_not_affect_the_members(&up);
+    a_copied_directory_does_not_affect_the_members(up);
     // `down` also works through another path to the directory.
     let link = up.dir().with_file_name("link");
     std::os::unix::fs::symlink(up.dir(), &link).unwrap();
@@ -162,16 +131,14 @@ fn a_copied_directory_does_not_affect_the_members(up: &Up) {
     assert_eq!(up.processes().len(), 3, "the original's members keep running");
 }
 
-#[tag(gate)]
+#[tag(gate, seeded)]
 #[test]
 fn kill_9_at_any_moment_of_a_change_is_recovered_by_the_next_up() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     let load = Load::start(&up.dir(), RATE);
-    // The kill times differ between runs, to cover every step eventually. The printed seed identifies them.
-    let seed = std::time::UNIX_EPOCH.elapsed().unwrap().subsec_nanos();
-    println!("seed {seed}");
-    let mut rng = fastrand::Rng::with_seed(seed.into());
+
+    let mut rng = fastrand::Rng::with_seed(seed());
     for size in [5, 3] {
         up.succeed(&["scale", &size.to_string()]);
         for _ in 0..12 {
@@ -181,7 +148,45 @@ fn kill_9_at_any_moment_of_a_change_is_recovered_by_the_next_up() {
         }
         up.wait_ready(size);
     }
+
     let outcome = load.finish();
     assert_eq!(outcome.lost, 0);
     assert_eq!(up.processes().len(), 3, "no orphaned process is left");
+
+    // The status may be that of a killed `up`, and the next case needs one that has adopted the members.
+    up.kill();
+    fs::remove_file(up.dir().join("status.yaml")).unwrap();
+    up.run();
+    up.wait_ready(3);
+    a_deleted_directory_leaves_no_orphans(&mut up);
+}
+
+/// The members hold the last copy of the data, so they keep running until another `up` uses the directory.
+fn a_deleted_directory_leaves_no_orphans(up: &mut Up) {
+    let next = ClusterDir::new(up.dir().with_file_name("next"));
+    fs::create_dir(next.root()).unwrap();
+    let _other = Lock::take(&next).unwrap();
+    // A copy at the same path has older data, on which no member may be restarted.
+    let copy = up.dir().with_file_name("copy");
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .args([up.dir(), copy.clone()])
+            .status()
+            .unwrap()
+            .success()
+    );
+    // Rename instead of deleting: a rename is atomic, and concurrent writes cannot make it fail.
+    fs::rename(up.dir(), up.dir().with_file_name("gone")).unwrap();
+    fs::rename(&copy, up.dir()).unwrap();
+    up.wait("the deletion is logged", Duration::from_secs(30), |_| {
+        up.log().contains("was deleted while its members were running")
+    });
+    assert_eq!(up.processes().len(), 3);
+    fs::rename(up.dir(), &copy).unwrap();
+    fs::rename(next.root(), up.dir()).unwrap();
+    assert_eq!(up.join(), Some(1));
+    let expected = "stopped the members: another `quorate up` is already running in";
+    assert!(up.log().contains(expected), "{}", up.log());
+    assert!(up.processes().is_empty());
 }

@@ -1,9 +1,7 @@
 //! Random damage to the files that etcd wrote. The readers of these files decide whether a member's data is deleted.
-//!
-//! `QUORATE_FUZZ_ROUNDS` sets the number of rounds. The number of a round is the seed of its damage.
 
 use std::{
-    env, fs,
+    fs,
     path::Path,
     thread,
     time::{Duration, Instant},
@@ -17,32 +15,21 @@ use quorate_test::{
     corruption::page_size,
     etcd::{Cluster, binary},
     in_process::runtime,
-    tag,
+    seed,
 };
 use rustix::process::Signal;
 
 const DATABASE: &str = "member/snap/db";
 const SEGMENT: &str = "member/wal/0000000000000000-0000000000000000.wal";
 const SECTOR: usize = 512;
+const ROUNDS: u64 = 600;
 
-#[tag(soak)]
-#[test]
-fn the_files_of_etcd_3_5() {
-    fuzz(Minor::V3_5);
-}
+quorate_test::test_versions!(
+    damage_is_found_only_where_it_is:
+    #[tag(soak, seeded)] V3_5, #[tag(seeded)] V3_6, #[tag(soak, seeded)] V3_7
+);
 
-#[test]
-fn the_files_of_etcd_3_6() {
-    fuzz(Minor::V3_6);
-}
-
-#[tag(soak)]
-#[test]
-fn the_files_of_etcd_3_7() {
-    fuzz(Minor::V3_7);
-}
-
-fn fuzz(minor: Minor) {
+fn damage_is_found_only_where_it_is(minor: Minor) {
     let mut cluster = Cluster::start(&binary(minor), 1, &["--snapshot-count=30"]);
     let etcd = &mut cluster.members[0];
     let revision = runtime().block_on(fill(&etcd.client_url));
@@ -55,8 +42,10 @@ fn fuzz(minor: Minor) {
     let database = used_part(&dir.join(DATABASE));
     let log = used_part(&dir.join(SEGMENT));
 
+    // The number of a round is the seed of its damage. Seed 1 has the first rounds.
+    let first_round = seed().wrapping_sub(1).wrapping_mul(ROUNDS);
     let mut findings = Vec::new();
-    for round in 0..env::var("QUORATE_FUZZ_ROUNDS").map_or(600, |text| text.parse().unwrap()) {
+    for round in (0..ROUNDS).map(|count| first_round.wrapping_add(count)) {
         let rng = &mut Rng::with_seed(round);
         let mut database = database.clone();
         let mut log = log.clone();

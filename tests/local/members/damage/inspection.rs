@@ -8,18 +8,16 @@ use quorate_test::{
     corruption::duplicate_child,
     etcd::{Cluster, binary},
     in_process::runtime,
-    tag,
 };
 
 use super::{DATABASE, SECTOR, break_meta_checksum, edit, fill, segment};
 
-#[tag(gate)]
-#[test]
-fn only_files_that_etcd_cannot_use_are_damaged() {
-    [Minor::V3_5, Minor::V3_6, Minor::V3_7].into_iter().for_each(inspect_copies);
-}
+quorate_test::test_versions!(
+    only_files_that_etcd_cannot_use_are_damaged:
+    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+);
 
-fn inspect_copies(minor: Minor) {
+fn only_files_that_etcd_cannot_use_are_damaged(minor: Minor) {
     let inspect = |data: &Path| runtime().block_on(Inspection::start(data, minor).finish());
     let mut cluster = Cluster::start(&binary(minor), 1, &["--snapshot-count=50"]);
     let etcd = &mut cluster.members[0];

@@ -1,5 +1,6 @@
-//! A cluster recovers from any damage to one member. `QUORATE_DAMAGE_SEED` repeats the random choices of a run, and
-//! `QUORATE_DAMAGE_ROUNDS` sets how often each file is damaged.
+//! A cluster recovers from any damage to one member.
+//!
+//! Random damage may go unnoticed and stay, so it is the last thing that happens to a cluster.
 
 use std::path::Path;
 
@@ -9,8 +10,8 @@ use quorate_test::{
     HANG_TIMEOUT, SECONDS,
     corruption::{duplicate_child, page_size},
     etcd::{binary, freeze, wait_until},
-    number,
     old::Etcdctl,
+    seed,
     sweep::messages,
     tag,
     up::Up,
@@ -63,13 +64,15 @@ fn while_stopped(up: &mut Up, members: &[String], mut change: impl FnMut(&Path))
     up.run();
 }
 
-/// Damages a follower of a new cluster, waits for the repair, and returns the log.
-fn recovers(minor: Minor, damage: impl FnMut(&Path)) -> String {
-    let (mut up, written) = start(minor);
+/// Damages a follower, waits for the repair, and returns the log since the damage.
+fn recovers(up: &mut Up, written: &[u8], damage: impl FnMut(&Path)) -> String {
+    let log_offset = up.log().len();
     let victim = up.follower();
-    while_stopped(&mut up, &[victim], damage);
-    wait_for_copies(&up, &written);
-    up.log()
+
+    while_stopped(up, &[victim], damage);
+    wait_for_copies(up, written);
+
+    up.log().split_off(log_offset)
 }
 
 /// Overwrites a random block with zeros, with noise or with another block, or flips one bit in it.
@@ -88,58 +91,70 @@ fn damage_block(bytes: &mut [u8], size: usize, random: &mut Rng) {
     }
 }
 
-fn any_damage_is_repaired(minor: Minor) {
-    let seed = number("QUORATE_DAMAGE_SEED").unwrap_or_else(|| fastrand::u64(..));
-    println!("QUORATE_DAMAGE_SEED={seed}");
+fn damage_database(data: &Path, random: &mut Rng) {
+    edit(&data.join(DATABASE), |bytes| {
+        let size = page_size(bytes);
+        for _ in 0..random.u8(1..=3) {
+            damage_block(bytes, size, random);
+        }
+    });
+}
+
+fn damage_log(data: &Path, random: &mut Rng) {
+    let size = SECTOR << random.u8(..5);
+    edit(&segment(data), |bytes| damage_block(bytes, size, random));
+}
+
+quorate_test::test_versions!(
+    a_damaged_database_is_repaired:
+    #[tag(soak, seeded)] V3_5, #[tag(gate, seeded, slow)] V3_6, #[tag(soak, seeded)] V3_7
+);
+
+fn a_damaged_database_is_repaired(minor: Minor) {
+    let (mut up, written) = start(minor);
+
     let both_meta_pages: fn(&mut [u8]) = |bytes| (0..2).for_each(|page| break_meta_checksum(bytes, page));
     for damage in [both_meta_pages, duplicate_child] {
-        let log = recovers(minor, |data| edit(&data.join(DATABASE), damage));
+        let log = recovers(&mut up, &written, |data| edit(&data.join(DATABASE), damage));
         assert!(log.contains("its database file is corrupt"), "{log}");
     }
-    let mut random = Rng::with_seed(seed);
-    for round in 0..number("QUORATE_DAMAGE_ROUNDS").unwrap_or(4) {
-        println!("round {round}: the database");
-        recovers(minor, |data| {
-            edit(&data.join(DATABASE), |bytes| {
-                let size = page_size(bytes);
-                for _ in 0..random.u8(1..=3) {
-                    damage_block(bytes, size, &mut random);
-                }
-            });
-        });
-        println!("round {round}: the log");
-        let size = SECTOR << random.u8(..5);
-        recovers(minor, |data| edit(&segment(data), |bytes| damage_block(bytes, size, &mut random)));
+
+    let mut random = Rng::with_seed(seed());
+    recovers(&mut up, &written, |data| damage_database(data, &mut random));
+}
+
+quorate_test::test_versions!(
+    any_damage_is_repaired:
+    #[tag(soak, seeded)] V3_5, #[tag(soak, seeded)] V3_6, #[tag(soak, seeded)] V3_7
+);
+
+fn any_damage_is_repaired(minor: Minor) {
+    let mut random = Rng::with_seed(seed());
+    for _ in 0..4 {
+        for damage in [damage_log, damage_database] {
+            let (mut up, written) = start(minor);
+            recovers(&mut up, &written, |data| damage(data, &mut random));
+        }
     }
 }
 
-#[tag(gate)]
+#[tag(gate, seeded)]
 #[test]
-fn any_damage_is_repaired_on_3_5() {
-    any_damage_is_repaired(Minor::V3_5);
-}
-
-#[tag(gate)]
-#[test]
-fn any_damage_is_repaired_on_3_6() {
-    any_damage_is_repaired(Minor::V3_6);
-}
-
-#[tag(gate)]
-#[test]
-fn any_damage_is_repaired_on_3_7() {
-    any_damage_is_repaired(Minor::V3_7);
-}
-
-#[tag(gate)]
-#[test]
-fn the_last_copies_are_kept_and_start_once_their_files_are_repaired() {
+fn the_last_copies_are_kept_and_a_damaged_log_is_repaired() {
     let (mut up, written) = start(Minor::V3_6);
+
+    the_last_copies_are_kept_and_start_once_their_files_are_repaired(&mut up, &written);
+
+    let mut random = Rng::with_seed(seed());
+    recovers(&mut up, &written, |data| damage_log(data, &mut random));
+}
+
+fn the_last_copies_are_kept_and_start_once_their_files_are_repaired(up: &mut Up, written: &[u8]) {
     let names = up.names();
     let toggle = |data: &Path| {
         edit(&data.join(DATABASE), |bytes| (0..2).for_each(|page| break_meta_checksum(bytes, page)))
     };
-    while_stopped(&mut up, &names, toggle);
+    while_stopped(up, &names, toggle);
     up.wait("the damage to be reported", HANG_TIMEOUT, |status| {
         status.is("QuorumLost") && messages(status).contains("its database file is corrupt")
     });
@@ -150,6 +165,6 @@ fn the_last_copies_are_kept_and_start_once_their_files_are_repaired() {
         toggle(&up.member_dir(name).join("data"));
     }
     kill_process(Pid::from_raw(pid).unwrap(), Signal::CONT).unwrap();
-    wait_for_copies(&up, &written);
+    wait_for_copies(up, written);
     assert_eq!(up.names(), names);
 }
