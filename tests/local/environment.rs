@@ -5,10 +5,12 @@ use std::{fs, os::unix::fs::PermissionsExt};
 use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::{binary, wait_until},
+    tag,
     up::Up,
 };
 use rustix::process::Signal;
 
+#[tag(soak)]
 #[test]
 fn etcd_gets_a_clean_environment_and_its_crash_is_logged() {
     let (dir, mut etcd) = (tempfile::tempdir().unwrap(), binary(Minor::V3_6));

@@ -97,6 +97,8 @@ fn every_option(end: Bound) -> EtcdOptions {
     serde_json::from_value::<EtcdSpec>(spec.into()).unwrap().0
 }
 
+quorate_test::test_versions!(reads_every_option: V3_5, V3_6, V3_7);
+
 /// etcd parses the flag of every option that its version supports, at both ends of the option's range.
 fn reads_every_option(minor: Minor) {
     let binary = binary(minor);
@@ -178,6 +180,11 @@ fn starts_with_each(minor: Minor, all: &[EtcdOptions], check: impl Fn(&Etcd, &Et
     }
 }
 
+quorate_test::test_versions!(
+    serves_at_every_log_level:
+    #[tag(soak)] V3_5, #[tag(soak)] V3_6, #[tag(soak)] V3_7
+);
+
 /// etcd becomes ready with every log level that the spec allows, and logs at that level.
 fn serves_at_every_log_level(minor: Minor) {
     let leveled = |level: &str| EtcdOptions { log_level: Some(level.to_owned()), ..EtcdOptions::default() };
@@ -188,6 +195,11 @@ fn serves_at_every_log_level(minor: Minor) {
         assert_eq!(log.contains("\"level\":\"info\""), ["debug", "info"].contains(&level), "{level}");
     });
 }
+
+quorate_test::test_versions!(
+    enforces_the_request_size_limit:
+    #[tag(soak)] V3_5, #[tag(soak)] V3_6, #[tag(soak)] V3_7
+);
 
 /// etcd accepts both limits of `maxRequestBytes`, and rejects only requests above the configured size.
 fn enforces_the_request_size_limit(minor: Minor) {
@@ -219,6 +231,11 @@ fn put(etcd: &Etcd, size: usize) -> Result<(), String> {
     })
 }
 
+quorate_test::test_versions!(
+    skips_a_disabled_initial_check:
+    #[tag(soak)] V3_5, #[tag(soak)] V3_6, #[tag(soak)] V3_7
+);
+
 /// A member skips the initial corruption check if the spec disables it, even with another feature gate set.
 fn skips_a_disabled_initial_check(minor: Minor) {
     let checked = EtcdOptions::default();
@@ -244,6 +261,8 @@ fn files(etcd: &Etcd) -> Vec<String> {
         .filter(|name| name.starts_with("log"))
         .collect()
 }
+
+quorate_test::test_versions!(accepts_the_expected_flag_names: V3_5, V3_6, V3_7);
 
 /// `unknown_flag` reports exactly the flags that the etcd binary rejects.
 fn accepts_the_expected_flag_names(minor: Minor) {
@@ -305,6 +324,7 @@ fn v3_6_starts_with_everything() {
 
 /// etcd 3.6 accepts both spellings, so Quorate's feature gate can be combined with a deprecated flag for
 /// another feature.
+#[tag(soak)]
 #[test]
 fn v3_6_starts_with_old_spellings() {
     starts_with_everything(
@@ -320,89 +340,4 @@ fn v3_6_starts_with_old_spellings() {
 #[test]
 fn v3_7_starts_with_everything() {
     starts_with_everything(Minor::V3_7, &[("feature-gates", "CompactHashCheck=true"), ("max-learners", "1")]);
-}
-
-#[tag(soak)]
-#[test]
-fn v3_5_reads_every_option() {
-    reads_every_option(Minor::V3_5);
-}
-
-#[test]
-fn v3_6_reads_every_option() {
-    reads_every_option(Minor::V3_6);
-}
-
-#[tag(soak)]
-#[test]
-fn v3_7_reads_every_option() {
-    reads_every_option(Minor::V3_7);
-}
-
-#[tag(soak)]
-#[test]
-fn v3_5_accepts_the_expected_flag_names() {
-    accepts_the_expected_flag_names(Minor::V3_5);
-}
-
-#[test]
-fn v3_6_accepts_the_expected_flag_names() {
-    accepts_the_expected_flag_names(Minor::V3_6);
-}
-
-#[tag(soak)]
-#[test]
-fn v3_7_accepts_the_expected_flag_names() {
-    accepts_the_expected_flag_names(Minor::V3_7);
-}
-
-#[tag(soak)]
-#[test]
-fn v3_5_serves_at_every_log_level() {
-    serves_at_every_log_level(Minor::V3_5);
-}
-
-#[test]
-fn v3_6_serves_at_every_log_level() {
-    serves_at_every_log_level(Minor::V3_6);
-}
-
-#[tag(soak)]
-#[test]
-fn v3_7_serves_at_every_log_level() {
-    serves_at_every_log_level(Minor::V3_7);
-}
-
-#[tag(soak)]
-#[test]
-fn v3_5_enforces_the_request_size_limit() {
-    enforces_the_request_size_limit(Minor::V3_5);
-}
-
-#[test]
-fn v3_6_enforces_the_request_size_limit() {
-    enforces_the_request_size_limit(Minor::V3_6);
-}
-
-#[tag(soak)]
-#[test]
-fn v3_7_enforces_the_request_size_limit() {
-    enforces_the_request_size_limit(Minor::V3_7);
-}
-
-#[tag(soak)]
-#[test]
-fn v3_5_skips_a_disabled_initial_check() {
-    skips_a_disabled_initial_check(Minor::V3_5);
-}
-
-#[test]
-fn v3_6_skips_a_disabled_initial_check() {
-    skips_a_disabled_initial_check(Minor::V3_6);
-}
-
-#[tag(soak)]
-#[test]
-fn v3_7_skips_a_disabled_initial_check() {
-    skips_a_disabled_initial_check(Minor::V3_7);
 }

@@ -18,7 +18,7 @@ use quorate_test::{
 };
 
 pub const LIMIT: Duration = Duration::from_secs(150);
-pub const SMALL: &str = "quotaBackendBytes: 16777216";
+const SMALL: &str = "quotaBackendBytes: 16777216";
 
 pub fn start(minor: Minor, fields: &str) -> Up {
     let mut up = Up::prepare(&binary(minor), 3);
@@ -36,7 +36,7 @@ pub fn with_client<T>(up: &Up, work: impl AsyncFnOnce(Client) -> T) -> T {
 
 /// Writes until the quota is exceeded, and returns the last revision. Larger values would leave a tenth of
 /// the file free.
-pub fn fill(up: &Up, key: impl Fn(usize) -> String) -> i64 {
+fn fill(up: &Up, key: impl Fn(usize) -> String) -> i64 {
     let revision = with_client(up, async |mut client| {
         for n in 0..1000 {
             let response = client.put(key(n), vec![7; 40_000], None).await;
@@ -55,7 +55,7 @@ pub fn fill(up: &Up, key: impl Fn(usize) -> String) -> i64 {
     revision
 }
 
-pub fn wait_for_writes(up: &Up) {
+fn wait_for_writes(up: &Up) {
     up.wait("the alarm to be disarmed", LIMIT, |status| status.is("Ready") && !status.is("Degraded"));
     with_client(up, async |mut client| client.put("again", "yes", None).await.unwrap());
 }
@@ -92,7 +92,7 @@ fn a_database_full_of_history_recovers_automatically(minor: Minor) {
 
 quorate_test::test_versions!(
     a_cluster_wakes_with_the_same_members_and_data:
-    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+    #[tag(soak)] V3_5, #[tag(soak)] V3_6, #[tag(soak)] V3_7
 );
 
 fn a_cluster_wakes_with_the_same_members_and_data(minor: Minor) {
@@ -123,7 +123,7 @@ fn a_cluster_wakes_with_the_same_members_and_data(minor: Minor) {
 
 /// The operator crashes after every step. The leader must never be defragmented, because that would expire
 /// the watcher's lease.
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn space_is_reclaimed_by_an_operator_that_crashes_after_each_step() {
     let retention = "autoCompactionMode: revision, autoCompactionRetention: '10'";
@@ -145,7 +145,7 @@ fn space_is_reclaimed_by_an_operator_that_crashes_after_each_step() {
     watcher.finish();
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_database_full_of_live_keys_reports_its_largest_prefixes() {
     let up = start(Minor::V3_6, &format!("etcd: {{{SMALL}}}"));
@@ -169,7 +169,7 @@ fn a_database_full_of_live_keys_reports_its_largest_prefixes() {
     wait_for_writes(&up);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_larger_quota_clears_the_alarm() {
     let up = start(Minor::V3_6, &format!("maintenance: {{makeSpace: Never}}, etcd: {{{SMALL}}}"));
@@ -180,7 +180,7 @@ fn a_larger_quota_clears_the_alarm() {
 
 quorate_test::test_versions!(
     a_stalled_snapshot_does_not_keep_the_database_full:
-    #[tag(gate)] V3_5, #[tag(gate)] V3_6, #[tag(gate)] V3_7
+    #[tag(soak)] V3_5, #[tag(soak)] V3_6, #[tag(soak)] V3_7
 );
 
 fn a_stalled_snapshot_does_not_keep_the_database_full(minor: Minor) {
@@ -213,7 +213,7 @@ fn a_stalled_snapshot_does_not_keep_the_database_full(minor: Minor) {
     wait_for_writes(&up);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_fragmented_database_shrinks_under_load() {
     let up = start(Minor::V3_7, "tls: {client: {mode: Disabled}}");
@@ -251,7 +251,7 @@ fn a_fragmented_database_shrinks_under_load() {
     assert_eq!((outcome.lost, pids()), (0, before));
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_cluster_wakes_when_all_its_certificates_have_expired() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

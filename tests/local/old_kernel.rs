@@ -8,7 +8,7 @@ use quorate_test::{etcd::binary, hosts::succeeded, tag, tree, up::Up};
 const MISSING: &str =
     "/^(rseq|clone3|pidfd_.*|close_range|openat2|faccessat2|fchmodat2|epoll_pwait2|io_uring_.*|futex_.*)$";
 
-#[tag(programs)]
+#[tag(soak, programs)]
 #[test]
 fn members_are_restarted_backed_up_and_stopped_without_newer_system_calls() {
     let unit = fs::read_to_string(tree::path("packaging/hosts/quorate.service")).unwrap();

@@ -8,6 +8,7 @@ use quorate_test::{
     pages::{Page, ROOT},
     ports::free_port,
     shell::{self, Shell},
+    tag,
 };
 
 /// Returns a shell with quorate and etcd in `PATH`, which replaces each of `ports` with a free port.
@@ -65,6 +66,7 @@ fn the_local_mode_tutorial_runs() {
     shell.run(&Page::read("docs/getting-started/local.md"));
 }
 
+#[tag(soak)]
 #[test]
 fn the_manual_operation_tutorial_runs() {
     let dir = tempfile::tempdir().unwrap();

@@ -11,6 +11,7 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::{Binary, binary},
     output::{assert_contains_all, assert_exit_code},
+    tag,
     up::Up,
 };
 use rustix::process::Signal;
@@ -72,6 +73,7 @@ fn an_unusable_binary_is_reported_with_a_fix() {
     assert!(!dir.join("members").exists() || fs::read_dir(dir.join("members")).unwrap().next().is_none());
 }
 
+#[tag(soak)]
 #[test]
 fn a_missing_version_is_reported_and_the_corrected_manifest_is_accepted() {
     let mut up = Up::prepare(&binary(Minor::V3_5), 3);
@@ -95,6 +97,7 @@ fn a_missing_version_is_reported_and_the_corrected_manifest_is_accepted() {
     up.wait_ready(3);
 }
 
+#[tag(soak)]
 #[test]
 fn a_binary_that_is_replaced_by_another_minor_version_is_not_started() {
     let (dir, real) = (tempfile::tempdir().unwrap(), binary(Minor::V3_5));

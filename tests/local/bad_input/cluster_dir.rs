@@ -2,9 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use quorate_plan::version::Minor;
 use quorate_test::{
-    etcd::binary,
     output::{assert_contains_all, assert_exit_code},
     tag,
     up::{Up, command},
@@ -13,14 +11,11 @@ use rustix::process::Signal;
 
 use super::{Mounted, STATUS_TIMEOUT, manifest_of, member_processes, wait_for};
 
-#[test]
-fn a_running_cluster_survives_lost_or_damaged_files() {
-    let mut up = Up::start(&binary(Minor::V3_6), 3);
-    up.wait_ready(3);
-    a_second_up_is_rejected(&up);
-    a_missing_or_damaged_record(&up);
-    a_missing_or_damaged_member_file(&up);
-    damage_before_a_restart(&mut up);
+pub fn lost_or_damaged_files_are_survived(up: &mut Up) {
+    a_second_up_is_rejected(up);
+    a_missing_or_damaged_record(up);
+    a_missing_or_damaged_member_file(up);
+    damage_before_a_restart(up);
 }
 
 fn a_second_up_is_rejected(up: &Up) {

@@ -26,7 +26,7 @@ fn fill(path: &Path) {
     }
 }
 
-#[tag(root)]
+#[tag(gate, root)]
 #[test]
 fn a_full_disk_is_reported_and_survived() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

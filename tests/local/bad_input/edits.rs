@@ -7,7 +7,6 @@ use quorate_test::{
     etcd::binary,
     output::{assert_contains_all, assert_exit_code},
     up::Up,
-    users::user,
 };
 
 use super::{STATUS_TIMEOUT, manifest_of, member_processes, wait_for};
@@ -106,19 +105,20 @@ fn an_invalid_edit_is_reported_and_changes_nothing() {
     assert_eq!(member_processes(&up), previous, "the members keep running without `up`");
 }
 
-#[test]
-fn a_misspelled_kind_deletes_no_user() {
-    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    up.apply("auth: {mode: Enabled}", &user("billing", "{prefix: '', may: Read}"));
-    up.run();
-    let key = up.dir().join("users/billing/tls.key");
+/// Needs a cluster with the user `app`, and restores its manifest.
+pub fn a_misspelled_kind_deletes_no_user(up: &Up) {
+    let key = up.dir().join("users/app/tls.key");
     up.wait("the user", STATUS_TIMEOUT, |status| status.is("AuthReady") && key.exists());
     let generation = up.status().observed_generation;
     let manifest = up.dir().join("cluster.yaml");
     let text = fs::read_to_string(&manifest).unwrap();
+
     for (typed, expected) in [("Kind: EtcdUser", "found the key Kind"), ("kind: User", "unknown kind User")] {
         quorate_util::files::write(&manifest, &text.replace("kind: EtcdUser", typed)).unwrap();
-        assert_eq!(wait_for(&up, "SpecApplied", "False", &[expected]).observed_generation, generation);
+        assert_eq!(wait_for(up, "SpecApplied", "False", &[expected]).observed_generation, generation);
         assert!(key.exists());
     }
+
+    quorate_util::files::write(&manifest, &text).unwrap();
+    up.wait_ready(3);
 }

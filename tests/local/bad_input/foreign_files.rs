@@ -4,13 +4,14 @@ use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
 use quorate_plan::version::Minor;
 use quorate_test::{
-    etcd::binary,
+    etcd::{binary, wait_until},
     output::{assert_contains_all, assert_exit_code},
+    tag,
     up::{Up, command},
     users::user,
 };
 
-use super::manifest_of;
+use super::{edits::a_misspelled_kind_deletes_no_user, manifest_of};
 
 const TEXT: &str = "the user's own";
 
@@ -55,17 +56,26 @@ fn no_cluster_is_created_over_the_users_files() {
 }
 
 #[test]
-fn a_wipe_asks_first_and_deletes_only_what_quorate_created() {
+fn nothing_is_deleted_by_mistake() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     up.apply("auth: {mode: Enabled}", &user("app", "{prefix: /app/, may: Read}"));
     up.run();
     up.wait_ready(3);
-    let dir = up.dir();
 
+    other_users_cannot_read_the_records(&up);
+    a_misspelled_kind_deletes_no_user(&up);
+    a_wipe_asks_first_and_deletes_only_what_quorate_created(&mut up);
+}
+
+fn other_users_cannot_read_the_records(up: &Up) {
+    let dir = up.dir();
     for name in ["cluster.yaml", "record.yaml", &format!("members/{}/member.yaml", up.leader())] {
         assert_eq!(fs::metadata(dir.join(name)).unwrap().permissions().mode() & 0o007, 0, "{name}");
     }
+}
 
+fn a_wipe_asks_first_and_deletes_only_what_quorate_created(up: &mut Up) {
+    let dir = up.dir();
     let own =
         ["restored/a", "replaced/a/b", "members/notes", "members/.git/a", "tls/my.key", "snapshots/a.db"];
     plant(&dir, &own);
@@ -82,6 +92,7 @@ fn a_wipe_asks_first_and_deletes_only_what_quorate_created() {
     up.wait_ready(3);
 
     let members = up.names();
+    let log_offset = up.log().len();
     up.succeed(&["down", "--wipe", "--yes"]);
     assert_kept(&dir, &own);
     for name in
@@ -90,8 +101,14 @@ fn a_wipe_asks_first_and_deletes_only_what_quorate_created() {
         assert!(fs::symlink_metadata(dir.join(name)).is_err(), "{name}");
     }
     assert_contains_all(&up.succeed(&["backup", "list", "--from", &store]), &["demo"]);
+
+    // `up` does not offer to start the deleted members.
+    let log = || up.log().split_off(log_offset);
+    wait_until("`up` has logged its last line", || log().contains("stopped all members"));
+    assert!(!log().contains("start them again"), "{}", log());
 }
 
+#[tag(soak)]
 #[test]
 fn a_path_is_not_read_as_a_list_or_a_url() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

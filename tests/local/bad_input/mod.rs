@@ -17,8 +17,17 @@ use std::{
     time::Duration,
 };
 
-use quorate_plan::status::ClusterStatus;
-use quorate_test::{in_process::member_dirs, up::Up};
+use quorate_plan::{status::ClusterStatus, version::Minor};
+use quorate_test::{etcd::binary, in_process::member_dirs, up::Up};
+
+#[test]
+fn a_cluster_survives_a_wrong_flag_damaged_files_and_taken_ports() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+
+    options::an_unknown_flag_is_reported_with_etcds_error_and_fixed_by_an_edit(&mut up);
+    cluster_dir::lost_or_damaged_files_are_survived(&mut up);
+    ports::a_port_conflict_is_reported_and_the_member_starts_once_it_is_resolved(&mut up);
+}
 
 /// A tmpfs that is unmounted on drop.
 pub struct Mounted(PathBuf);

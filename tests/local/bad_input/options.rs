@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use quorate_plan::version::Minor;
+use quorate_plan::{
+    status::{ConditionType, Reason},
+    version::Minor,
+};
 use quorate_test::{
     etcd::{Cluster, WRONG_OPTIONS, binary, wait_until},
     load::{Load, RATE},
@@ -11,22 +14,22 @@ use quorate_test::{
     up::Up,
 };
 use rustix::process::Signal;
+use serde_json::Value;
 
-use super::{member_processes, wait_for};
+use super::{STATUS_TIMEOUT, member_processes, wait_for};
 use crate::migration::{refused, urls};
 
 const ETCD_ERROR: &str = "flag provided but not defined: -no-such-flag";
 
-#[test]
-fn an_unknown_flag_is_reported_with_etcds_error_and_fixed_by_an_edit() {
-    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+/// Begins before the cluster exists, and leaves it ready.
+pub fn an_unknown_flag_is_reported_with_etcds_error_and_fixed_by_an_edit(up: &mut Up) {
     let version = up.binary.version;
     let good = format!("{{size: 3, version: {version}}}");
     let bad = format!("{{size: 3, version: {version}, etcd: {{extraArgs: {{no-such-flag: 'yes'}}}}}}");
 
     up.write_manifest(&bad);
-    refused(&up, ETCD_ERROR);
-    assert!(member_processes(&up).is_empty());
+    refused(up, ETCD_ERROR);
+    assert!(member_processes(up).is_empty());
 
     let for_other_version =
         format!("{{size: 3, version: {version}, etcd: {{extraArgs: {{enable-v2: 'true'}}}}}}");
@@ -35,7 +38,7 @@ fn an_unknown_flag_is_reported_with_etcds_error_and_fixed_by_an_edit() {
         assert_contains_all(&output, &["etcd 3.6 does not support --enable-v2"]);
     };
     up.write_manifest(&for_other_version);
-    assert_dry_run_fails(&up, 3);
+    assert_dry_run_fails(up, 3);
 
     up.write_manifest(&good);
     up.run();
@@ -43,12 +46,13 @@ fn an_unknown_flag_is_reported_with_etcds_error_and_fixed_by_an_edit() {
 
     // A flag of another etcd version is reported before any member is restarted.
     up.write_manifest(&for_other_version);
-    wait_for(&up, "SpecApplied", "False", &["etcd 3.6 does not support --enable-v2", "remove it"]);
-    assert_dry_run_fails(&up, 1);
+    wait_for(up, "SpecApplied", "False", &["etcd 3.6 does not support --enable-v2", "remove it"]);
+    assert_dry_run_fails(up, 1);
     up.write_manifest(&good);
     up.wait_ready(3);
 }
 
+#[tag(soak)]
 #[test]
 fn an_unknown_flag_starts_no_migration() {
     let old = Cluster::start(&binary(Minor::V3_6), 1, &[]);
@@ -59,6 +63,11 @@ fn an_unknown_flag_starts_no_migration() {
     refused(&up, ETCD_ERROR);
     assert!(member_processes(&up).is_empty());
 }
+
+quorate_test::test_versions!(
+    wrong_options_stop_no_member:
+    #[tag(soak)] V3_5, #[tag(gate)] V3_6, #[tag(soak)] V3_7
+);
 
 fn wrong_options_stop_no_member(minor: Minor) {
     let mut up = Up::prepare(&binary(minor), 3);
@@ -74,6 +83,7 @@ fn wrong_options_stop_no_member(minor: Minor) {
         assert_eq!(member_processes(&up), before, "{options}");
     }
     load.finish().assert_uninterrupted("failed trials");
+    the_failed_trial_is_explained(&up);
 
     // A member that is lost in the meantime is replaced with the options of the others.
     let lost = up.follower();
@@ -99,19 +109,13 @@ fn wrong_options_stop_no_member(minor: Minor) {
     assert!(up.names().iter().all(|name| !up.member_dir(name).join("trial").exists()));
 }
 
-#[tag(soak)]
-#[test]
-fn wrong_options_stop_no_member_of_etcd_3_5() {
-    wrong_options_stop_no_member(Minor::V3_5);
-}
+/// The reconciler waits for a reason that no observation of the members shows.
+fn the_failed_trial_is_explained(up: &Up) {
+    up.wait("the update to stop", STATUS_TIMEOUT, |status| {
+        status.reason(ConditionType::SpecApplied) == Some(Reason::RolloutStopped) && status.ready_members == 3
+    });
 
-#[test]
-fn wrong_options_stop_no_member_of_etcd_3_6() {
-    wrong_options_stop_no_member(Minor::V3_6);
-}
-
-#[tag(soak)]
-#[test]
-fn wrong_options_stop_no_member_of_etcd_3_7() {
-    wrong_options_stop_no_member(Minor::V3_7);
+    let explained: Value = serde_json::from_str(&up.succeed(&["explain", "-o", "json"])).unwrap();
+    assert_eq!(explained["decision"], "Wait", "{explained:#}");
+    assert!(explained["reason"].to_string().contains("etcd exits in a trial"), "{explained:#}");
 }

@@ -2,15 +2,11 @@
 
 use std::net::TcpListener;
 
-use quorate_plan::version::Minor;
-use quorate_test::{etcd::binary, up::Up};
+use quorate_test::up::Up;
 
 use super::{ids, wait_for};
 
-#[test]
-fn a_port_conflict_is_reported_and_the_member_starts_once_it_is_resolved() {
-    let mut up = Up::start(&binary(Minor::V3_7), 3);
-    up.wait_ready(3);
+pub fn a_port_conflict_is_reported_and_the_member_starts_once_it_is_resolved(up: &mut Up) {
     let before = up.status();
     let names = up.names();
     assert_eq!(up.interrupt(), Some(0));
@@ -25,13 +21,13 @@ fn a_port_conflict_is_reported_and_the_member_starts_once_it_is_resolved() {
     for (name, port) in names.iter().zip(taken) {
         let port = port.to_string();
         let advice = "stop the process that uses it";
-        wait_for(&up, "Degraded", "True", &[name, &port, "is already in use", advice]);
+        wait_for(up, "Degraded", "True", &[name, &port, "is already in use", advice]);
     }
     others.pop();
     // With quorum restored, the reconciler waits for the third member instead of replacing it.
     let port = taken[0].to_string();
-    wait_for(&up, "Available", "True", &[]);
-    wait_for(&up, "Degraded", "True", &[&names[0], &port, "is already in use"]);
+    wait_for(up, "Available", "True", &[]);
+    wait_for(up, "Degraded", "True", &[&names[0], &port, "is already in use"]);
     others.clear();
     up.wait_ready(3);
     assert_eq!(ids(&up.status()), ids(&before), "no member was replaced");

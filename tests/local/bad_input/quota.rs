@@ -3,6 +3,7 @@
 use quorate_plan::version::Minor;
 use quorate_test::{
     output::{assert_contains_all, assert_exit_code},
+    tag,
     up::Up,
 };
 
@@ -21,6 +22,7 @@ fn assert_dry_run_fails(up: &Up) {
     assert_contains_all(&assert_exit_code(&up.command(&["up", "--dry-run"]), 1), &REJECTION);
 }
 
+#[tag(soak)]
 #[test]
 fn a_quota_below_the_size_of_the_database_reaches_no_member() {
     let mut up = start(Minor::V3_6, "");

@@ -75,6 +75,7 @@ pub fn use_and_restart(up: &Up) -> Gateway {
     gateway
 }
 
+#[tag(soak)]
 #[test]
 fn apisix_works_with_a_password_and_needs_a_new_login_after_a_restart() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -86,7 +87,7 @@ fn apisix_works_with_a_password_and_needs_a_new_login_after_a_restart() {
     assert_eq!(gateway.succeed("/v3/kv/range", &full_config())["count"], "1");
 }
 
-#[tag(soak, clients)]
+#[tag(soak)]
 #[test]
 fn signed_tokens_survive_a_restart_with_server_only_tls() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

@@ -291,13 +291,13 @@ fn keeps_its_primary(fields: &str) {
     publisher.stop();
 }
 
-#[tag(soak, clients)]
+#[tag(soak)]
 #[test]
 fn patroni_keeps_its_primary_with_a_certificate_and_a_password() {
     keeps_its_primary(AUTHENTICATION);
 }
 
-#[tag(soak, clients)]
+#[tag(soak)]
 #[test]
 fn patroni_keeps_its_primary_with_server_only_tls() {
     keeps_its_primary(SERVER_ONLY);

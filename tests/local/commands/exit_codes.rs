@@ -8,7 +8,7 @@ use quorate_test::{
     up::Up,
 };
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_exit_code_tells_whether_the_change_is_in_effect() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

@@ -1,12 +1,7 @@
 //! The live view of `quorate up`, observed through tmux.
 
 use quorate_plan::version::Minor;
-use quorate_test::{
-    etcd::{binary, wait_until},
-    output::assert_contains_all,
-    tag,
-    up::Up,
-};
+use quorate_test::{etcd::binary, output::assert_contains_all, tag, up::Up};
 
 use super::tmux::Terminal;
 
@@ -19,19 +14,7 @@ fn explain_fits_on_a_small_screen(up: &Up) {
     assert_contains_all(&screen, &["cluster demo: ", "`-o json`", "code 0"]);
 }
 
-#[tag(programs)]
-#[test]
-fn after_a_wipe_up_does_not_offer_to_start_the_members_again() {
-    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    up.run();
-    up.wait_ready(3);
-
-    up.succeed(&["down", "--wipe", "--yes"]);
-    wait_until("`up` has logged its last line", || up.log().contains("stopped all members"));
-    assert!(!up.log().contains("start them again"), "{}", up.log());
-}
-
-#[tag(programs)]
+#[tag(soak, programs)]
 #[test]
 fn the_live_view_shows_the_members_and_is_cleared_on_exit() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

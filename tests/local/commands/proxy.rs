@@ -56,7 +56,7 @@ fn relay(mut stream: impl Read + Write, sender: &mpsc::Sender<String>) -> Option
 fn proxy(tls: bool) -> (u16, mpsc::Receiver<String>, String) {
     let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let key = PrivateKeyDer::try_from(issued.signing_key.serialize_der()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(quorate_etcd::crypto_provider());
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap();

@@ -6,9 +6,11 @@ use quorate_test::{
     HANG_TIMEOUT,
     etcd::binary,
     output::{assert_contains_all, assert_exit_code},
+    tag,
     up::Up,
 };
 
+#[tag(soak)]
 #[test]
 fn only_a_rotation_that_will_happen_is_reported() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);

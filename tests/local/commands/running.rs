@@ -14,13 +14,15 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,
     output::{assert_contains_all, assert_exit_code},
+    tag,
     up::Up,
 };
 use quorate_util::yaml;
 use serde_json::Value;
 
-use super::etcdctl;
+use super::{etcdctl, tables};
 
+#[tag(programs)]
 #[test]
 fn commands_work_while_up_runs_and_after_it_exits() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -37,6 +39,7 @@ fn commands_work_while_up_runs_and_after_it_exits() {
     etcdctl::takes_flags_beside_variables(&up);
     explained_flags_are_those_of_the_processes(&up);
     a_closed_pipe_is_not_an_error(&up, "");
+    tables::every_table_fits_a_small_terminal(&up);
     waiting_shows_progress_and_honors_the_timeout(&up);
     without_up_the_last_status_is_marked_as_such(&mut up);
 }

@@ -1,12 +1,7 @@
 //! The tables of the commands fit a terminal, and a pipe gets all columns.
 
-use quorate_plan::{status::ConditionType, version::Minor};
-use quorate_test::{
-    etcd::{binary, wait_until},
-    output::assert_contains_all,
-    tag,
-    up::Up,
-};
+use quorate_plan::status::ConditionType;
+use quorate_test::{HANG_TIMEOUT, etcd::wait_until, output::assert_contains_all, up::Up};
 
 use super::tmux::Terminal;
 
@@ -31,35 +26,29 @@ fn on_one_screen(up: &Up, columns: usize, arguments: &str) -> String {
     output
 }
 
-#[tag(programs)]
-#[test]
-fn every_table_fits_a_small_terminal() {
-    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    up.apply("tls: {}", "");
-    up.run();
-    up.wait_ready(3);
-
-    assert_contains_all(&on_one_screen(&up, 80, "status"), &["leader", "https://", "AllMembersReady"]);
-    assert_contains_all(&on_one_screen(&up, 120, "status"), &["  ID  "]);
-    for all_columns in [up.succeed(&["status"]), on_terminal(&up, 80, "status -o wide")] {
+/// Needs a cluster of three members with the default spec, and leaves it ready.
+pub fn every_table_fits_a_small_terminal(up: &Up) {
+    assert_contains_all(&on_one_screen(up, 80, "status"), &["leader", "https://", "AllMembersReady"]);
+    assert_contains_all(&on_one_screen(up, 120, "status"), &["  ID  "]);
+    for all_columns in [up.succeed(&["status"]), on_terminal(up, 80, "status -o wide")] {
         assert_contains_all(&all_columns, &["PEER URL", "RAFT INDEX", "ALARMS", "QuorumLost"]);
     }
 
-    assert_contains_all(&on_one_screen(&up, 80, "member list"), &["CLIENT ADDRS"]);
-    assert_contains_all(&on_one_screen(&up, 120, "member list"), &[", started, "]);
+    assert_contains_all(&on_one_screen(up, 80, "member list"), &["CLIENT ADDRS"]);
+    assert_contains_all(&on_one_screen(up, 120, "member list"), &[", started, "]);
 
     let store = up.dir().with_file_name("store").display().to_string();
     up.succeed(&["backup", "--store", &store]);
     let list = format!("backup list --store {store}");
-    assert_contains_all(&on_one_screen(&up, 80, &list), &["timeline ", "newest", "restorable"]);
+    assert_contains_all(&on_one_screen(up, 80, &list), &["timeline ", "newest", "restorable"]);
     let piped = up.succeed(&["backup", "list", "--store", &store]);
-    for all_columns in [piped, on_terminal(&up, 80, &format!("{list} -o wide"))] {
+    for all_columns in [piped, on_terminal(up, 80, &format!("{list} -o wide"))] {
         assert_contains_all(&all_columns, &["CONFIRMED", "LOCATION", "ORIGIN"]);
     }
 
     let verify = format!("backup verify --store {store} --etcd {:?}", up.binary.path);
-    assert_contains_all(&on_one_screen(&up, 80, &verify), &["RESULT", " ok"]);
-    assert_contains_all(&on_one_screen(&up, 80, "usage --sample 0"), &["(total)"]);
+    assert_contains_all(&on_one_screen(up, 80, &verify), &["RESULT", " ok"]);
+    assert_contains_all(&on_one_screen(up, 80, "usage --sample 0"), &["(total)"]);
 
     up.apply("tls: {}, etcd: {extraArgs: {max-txn-opps: \"5\"}}", "");
     wait_until("the rejection", || {
@@ -68,8 +57,12 @@ fn every_table_fits_a_small_terminal() {
         applied.is_some_and(|applied| applied.message.contains("not defined"))
     });
     for command in ["status", "explain"] {
-        let screen = on_terminal(&up, 80, command);
+        let screen = on_terminal(up, 80, command);
         assert!(screen.lines().all(|line| line.trim_end().chars().count() <= 80), "{screen}");
         assert_eq!(screen.matches("defined").count(), 1, "{screen}");
     }
+
+    let rejected = up.status().observed_generation;
+    up.apply("tls: {}", "");
+    up.wait("the revert", HANG_TIMEOUT, |status| status.observed_generation > rejected && status.is("Ready"));
 }

@@ -13,13 +13,21 @@ use quorate_util::files;
 
 use crate::backups::{fill, manifests, put, retention::backdated_copy, with_client};
 
-/// Starts a cluster, writes some keys and takes a backup.
-fn backed_up(store: &Path) -> (Up, BackupLocation) {
-    let up = Up::start(&binary(Minor::V3_6), 3);
+#[tag(gate)]
+#[test]
+fn a_killed_backup_or_restore_does_no_harm() {
+    let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     with_client(&up, fill);
+
+    a_partial_backup_is_ignored_and_deleted_after_a_day(&up);
+    a_killed_restore_leaves_the_old_data_or_the_new(&mut up);
+}
+
+/// Takes the first backup of a store.
+fn first_backup(up: &Up, store: &Path) -> BackupLocation {
     up.succeed(&["backup", "--to", store.to_str().unwrap()]);
-    (up, manifests(store).remove(0).0)
+    manifests(store).remove(0).0
 }
 
 /// Kills a command just before its first system call that matches `call` and, if given, accesses `path`.
@@ -44,11 +52,9 @@ fn kill_at(up: &Up, arguments: &[&str], call: &str, path: Option<&str>) {
     assert_eq!(output.status.signal(), Some(9), "{call} {path:?}: {output:?}");
 }
 
-#[tag(gate)]
-#[test]
-fn a_partial_backup_is_ignored_and_deleted_after_a_day() {
+fn a_partial_backup_is_ignored_and_deleted_after_a_day(up: &Up) {
     let store = tempfile::tempdir().unwrap();
-    let (up, first) = backed_up(store.path());
+    let first = first_backup(up, store.path());
     let back_up = ["backup", "--to", store.path().to_str().unwrap()];
     // The timeline's directory also holds marks, whose names do not start with a year.
     let dirs = || {
@@ -59,10 +65,10 @@ fn a_partial_backup_is_ignored_and_deleted_after_a_day() {
         || BackupLocation::from_dir(&format!("{}/{}", first.timeline_dir(), dirs().pop().unwrap())).unwrap();
 
     let old = backdated_copy(&first, 1);
-    kill_at(&up, &[&back_up[..], &["--keep", "1d"]].concat(), "unlink", Some(&old.snapshot()));
+    kill_at(up, &[&back_up[..], &["--keep", "1d"]].concat(), "unlink", Some(&old.snapshot()));
     assert_eq!(files::names(old.dir.as_ref()).unwrap(), ["snapshot.db"], "retention");
     // Kill during the upload.
-    kill_at(&up, &back_up, "rename", None);
+    kill_at(up, &back_up, "rename", None);
     backdated_copy(&newest(), 2);
     // A kill between the snapshot and the manifest leaves this state. No system call identifies that moment.
     fs::remove_file(backdated_copy(&first, 3).manifest()).unwrap();
@@ -72,14 +78,12 @@ fn a_partial_backup_is_ignored_and_deleted_after_a_day() {
     assert!(dirs().iter().all(|name| !name.starts_with("2020")));
 }
 
-#[tag(gate)]
-#[test]
-fn a_killed_restore_leaves_the_old_data_or_the_new() {
+fn a_killed_restore_leaves_the_old_data_or_the_new(up: &mut Up) {
     let store = tempfile::tempdir().unwrap();
-    let (mut up, location) = backed_up(store.path());
-    let new = with_client(&up, contents::all);
-    put(&up, "later");
-    let old = with_client(&up, contents::all);
+    let location = first_backup(up, store.path());
+    let new = with_client(up, contents::all);
+    put(up, "later");
+    let old = with_client(up, contents::all);
     let (etcd, port) = (up.binary.path.display().to_string(), up.port.to_string());
     let restore =
         ["restore", "--yes", "--from", store.path().to_str().unwrap(), "--etcd", &etcd, "--port", &port];
@@ -88,16 +92,16 @@ fn a_killed_restore_leaves_the_old_data_or_the_new() {
 
     // Kill during the download, and before the rename that commits the restore.
     assert_eq!(up.interrupt(), Some(0));
-    kill_at(&up, &restore, "p?read(64)?$", Some(&location.snapshot()));
-    kill_at(&up, &restore, "rename", Some(&created));
+    kill_at(up, &restore, "p?read(64)?$", Some(&location.snapshot()));
+    kill_at(up, &restore, "rename", Some(&created));
     up.run();
     up.wait_ready(3);
-    assert_eq!(with_client(&up, contents::all), old);
+    assert_eq!(with_client(up, contents::all), old);
 
     // Kill after the commit, when the new members are in place but their record is not. Then kill `up` while
     // the other members join.
     assert_eq!(up.interrupt(), Some(0));
-    kill_at(&up, &restore, "rename", Some(&halfway));
+    kill_at(up, &restore, "rename", Some(&halfway));
     for members in [1, 2] {
         let _ = fs::remove_file(up.dir().join("status.yaml"));
         up.run();
@@ -106,5 +110,5 @@ fn a_killed_restore_leaves_the_old_data_or_the_new() {
     }
     up.run();
     up.wait_ready(3);
-    assert_eq!(with_client(&up, contents::all), new);
+    assert_eq!(with_client(up, contents::all), new);
 }

@@ -1,6 +1,8 @@
 //! Crashes the operator after every successful step of an operation on real etcd, and checks that the
 //! restarted operator always reaches the same final state. Covers bootstrap, scaling from 3 to 5 and back,
 //! member replacement, upgrades, a downgrade, enabling and disabling TLS, and CA rotation.
+//!
+//! A crash after every step takes seven clusters, so the gate runs only one of them.
 
 use std::{
     collections::BTreeSet,
@@ -106,6 +108,10 @@ struct Resized {
     replaced_is_gone: bool,
 }
 
+impl Resized {
+    const EXPECTED: Self = Self { voters: 3, learners: 0, dirs: 3, replaced_is_gone: true };
+}
+
 /// Bootstraps three members, scales to five and back to three, and replaces a member.
 fn resize(binary: &Binary, scenario: &mut Scenario) -> FinalState<Resized> {
     let up = Up::prepare(binary, 3);
@@ -164,6 +170,12 @@ struct Rolled {
     members: Vec<(String, bool)>,
     /// Whether the snapshots taken before each version change exist.
     snapshots: bool,
+}
+
+impl Rolled {
+    fn expected([_, second, _]: &[Binary; 3]) -> Self {
+        Self { members: vec![(second.version.to_string(), true); 3], snapshots: true }
+    }
 }
 
 /// Upgrades by one minor version while changing a flag, upgrades again, and downgrades. Crashes begin after
@@ -252,7 +264,7 @@ fn switch_tls(binary: &Binary, scenario: &mut Scenario) -> FinalState<TlsSwitche
     })
 }
 
-#[tag(gate, heavy)]
+#[tag(soak, heavy)]
 #[test]
 fn tls_changes_survive_a_crash_after_every_step() {
     let binary = binary(Minor::V3_6);
@@ -260,20 +272,48 @@ fn tls_changes_survive_a_crash_after_every_step() {
     crash_after_every_step(expected, |scenario| switch_tls(&binary, scenario));
 }
 
-#[tag(gate, heavy)]
+#[tag(soak, heavy)]
 #[test]
 fn version_changes_survive_a_crash_after_every_step() {
     let binaries = Minor::ALL.map(binary);
-    let expected = Rolled { members: vec![(binaries[1].version.to_string(), true); 3], snapshots: true };
-    crash_after_every_step(expected, |scenario| roll(&binaries, scenario));
+    crash_after_every_step(Rolled::expected(&binaries), |scenario| roll(&binaries, scenario));
 }
 
-#[tag(gate, heavy)]
+#[tag(gate, slow)]
+#[test]
+fn version_changes_survive_repeated_crashes() {
+    let binaries = Minor::ALL.map(binary);
+    crash_repeatedly(Rolled::expected(&binaries), |scenario| roll(&binaries, scenario));
+}
+
+#[tag(soak, heavy)]
 #[test]
 fn membership_changes_survive_a_crash_after_every_step() {
     let binary = binary(Minor::V3_6);
-    let expected = Resized { voters: 3, learners: 0, dirs: 3, replaced_is_gone: true };
-    crash_after_every_step(expected, |scenario| resize(&binary, scenario));
+    crash_after_every_step(Resized::EXPECTED, |scenario| resize(&binary, scenario));
+}
+
+#[tag(gate)]
+#[test]
+fn membership_changes_survive_repeated_crashes() {
+    let binary = binary(Minor::V3_6);
+    crash_repeatedly(Resized::EXPECTED, |scenario| resize(&binary, scenario));
+}
+
+/// Runs a scenario once, with one of the offsets of [`crash_after_every_step`].
+fn crash_repeatedly<T: std::fmt::Debug + PartialEq>(
+    expected: T,
+    run: impl Fn(&mut Scenario) -> FinalState<T>,
+) {
+    const FIRST_CRASH: usize = 2;
+
+    let mut scenario = Scenario::new(Some(FIRST_CRASH));
+    let end = run(&mut scenario);
+
+    assert_eq!(end, FinalState::expected(expected), "{:?}", scenario.phases);
+    for phase in &scenario.phases {
+        assert!(phase.len() >= FIRST_CRASH, "no crash in {phase:?}");
+    }
 }
 
 /// The number of steps that update the leader: drain, transfer leadership, recreate, start and undrain.

@@ -19,7 +19,7 @@ use crate::keys::{compact, delete, put, restore, start, state};
 /// The capacity of a pipe on Linux with pages of 4 KiB.
 const PIPE_BYTES: usize = 64 << 10;
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_restore_survives_writers_compactions_and_kills() {
     // Small transactions make the restores last long enough to be interrupted.

@@ -15,26 +15,13 @@ use quorate_test::{
     HANG_TIMEOUT, MILLIS, SECONDS,
     etcd::{Cluster, Etcd, binary, http_status},
     rows::RowCoverage,
-    tag,
 };
 use tokio::time::sleep;
 
-#[tag(soak)]
-#[test]
-fn v3_5() {
-    every_call_and_every_row(Minor::V3_5);
-}
-
-#[test]
-fn v3_6() {
-    every_call_and_every_row(Minor::V3_6);
-}
-
-#[tag(soak)]
-#[test]
-fn v3_7() {
-    every_call_and_every_row(Minor::V3_7);
-}
+quorate_test::test_versions!(
+    every_call_and_every_row:
+    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+);
 
 fn every_call_and_every_row(minor: Minor) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -9,11 +9,13 @@ use quorate_test::{
     MILLIS, SECONDS,
     etcd::{Cluster, binary},
     rows::RowCoverage,
+    tag,
 };
 use tokio::time::sleep;
 
 use super::{client, endpoint, fails_as, raw};
 
+#[tag(soak)]
 #[tokio::test]
 async fn a_login_that_fails_without_a_quorum_is_not_reported_as_missing_credentials() {
     let mut cluster = Cluster::start(&binary(Minor::V3_6), 2, &[]);

@@ -10,13 +10,14 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::{Etcd, binary},
     in_process::runtime,
-    tree,
+    tag, tree,
 };
 
 fn read(name: &str) -> String {
     fs::read_to_string(tree::path(&format!("tests/local/foreign_certificates/{name}"))).unwrap()
 }
 
+#[tag(soak)]
 #[test]
 fn etcd_accepts_what_a_foreign_ca_issues_and_version_1_clients() {
     for name in ["repeating-ca", "v1-ca"] {

@@ -7,6 +7,7 @@ mod trial;
 use std::{
     fs,
     os::unix::fs::PermissionsExt,
+    path::Path,
     process::Command,
     sync::Arc,
     time::{Duration, Instant},
@@ -16,7 +17,7 @@ use jiff::Timestamp;
 use quorate_member::guard::protocol::{Phase, authorities_file, certificate_file, key_file};
 use quorate_pki::{Ca, Request};
 use quorate_plan::{
-    ClusterState, Side, Sides,
+    Admission, ClusterState, Side, Sides,
     transport::{Channel, Listen},
     version::Minor,
 };
@@ -37,6 +38,11 @@ const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 fn temp_dir() -> tempfile::TempDir {
     tempfile::Builder::new().prefix("quorate-guard-").tempdir().unwrap()
 }
+
+quorate_test::test_versions!(
+    forms_a_cluster_and_lets_a_member_join:
+    #[tag(soak)] V3_5, #[tag(soak)] V3_6, #[tag(soak)] V3_7
+);
 
 /// Includes a founding member that starts after the cluster has formed: the member list already has its
 /// name, although it has never started.
@@ -93,6 +99,7 @@ fn forms_a_cluster_and_lets_a_member_join(minor: Minor) {
 /// A member that joins a busy cluster may receive a snapshot that already contains its client URL. etcd waits
 /// for that entry in the raft log, and would not serve clients for seven seconds. The guard restarts etcd, which
 /// must succeed although another member has different data.
+#[tag(soak)]
 #[test]
 fn a_member_that_joins_a_busy_cluster_serves_clients_immediately() {
     let (binary, dir) = (binary(Minor::V3_6), temp_dir());
@@ -120,23 +127,18 @@ fn a_member_that_joins_a_busy_cluster_serves_clients_immediately() {
     assert!(!log.contains("failed to publish local member"), "the new member stalled: {notable:#?}");
 }
 
-#[tag(soak)]
 #[test]
-fn v3_5_forms_a_cluster_and_lets_a_member_join() {
-    forms_a_cluster_and_lets_a_member_join(Minor::V3_5);
-}
-
-#[tag(soak)]
-#[test]
-fn v3_7_forms_a_cluster_and_lets_a_member_join() {
-    forms_a_cluster_and_lets_a_member_join(Minor::V3_7);
-}
-
-#[test]
-fn etcd_restarts_only_with_its_own_data() {
+fn guards_stop_restart_and_recover_their_members() {
     let dir = temp_dir();
     let (mut guards, initial) = cluster(&binary(Minor::V3_6), dir.path());
 
+    a_leader_transfers_leadership_before_it_stops(&mut guards);
+    etcd_restarts_only_with_its_own_data(&mut guards, &initial, dir.path());
+    the_last_volume_becomes_a_single_member_cluster(&mut guards);
+}
+
+/// Leaves the second member without data.
+fn etcd_restarts_only_with_its_own_data(guards: &mut [Guard], initial: &Admission, dir: &Path) {
     // The guard exits when etcd is killed, and the next guard needs no start request.
     guards[0].signal_etcd(Signal::KILL);
     assert_eq!(guards[0].wait_exit().code(), Some(137));
@@ -144,7 +146,7 @@ fn etcd_restarts_only_with_its_own_data() {
     guards[0].wait_ready();
 
     // The data directory disappears while the member is stopped. The guard refuses until it is restored.
-    let aside = dir.path().join("aside");
+    let aside = dir.join("aside");
     guards[0].stop();
     fs::rename(guards[0].data(), &aside).unwrap();
     guards[0].start();
@@ -153,7 +155,7 @@ fn etcd_restarts_only_with_its_own_data() {
     let lost = "the data directory is empty, but the member has started before";
     assert!(reason.starts_with(&format!("{lost}, according to the marker on its volume")), "{reason}");
     assert!(state.started && !state.has_data());
-    let (code, body) = guards[0].request_start(&initial);
+    let (code, body) = guards[0].request_start(initial);
     assert!(code == 409 && body.contains(lost), "{code} {body}");
     fs::rename(&aside, guards[0].data()).unwrap();
     guards[0].wait_ready();
@@ -174,7 +176,7 @@ fn etcd_restarts_only_with_its_own_data() {
     // The data directory disappears while etcd is running.
     let present = || guards[1].state().is_some_and(|state| state.has_data());
     assert!(present());
-    fs::rename(guards[1].data(), dir.path().join("gone")).unwrap();
+    fs::rename(guards[1].data(), dir.join("gone")).unwrap();
     wait_until("the loss to be reported", || !present());
     wait_until("the loss to be logged", || guards[1].log().contains("emptied while etcd was running"));
 
@@ -184,23 +186,21 @@ fn etcd_restarts_only_with_its_own_data() {
     fs::remove_file(guards[1].volume.join("quorate.json")).unwrap();
     guards[1].forget_pod();
     guards[1].start();
-    assert_eq!(guards[1].request_start(&initial).0, 200, "the guard has not queried its peers yet");
+    assert_eq!(guards[1].request_start(initial).0, 200, "the guard has not queried its peers yet");
     let state = guards[1].wait_phase(Phase::Refused);
     assert!(state.reason.unwrap().contains("according to its peers"));
     assert!(state.started && guards[1].etcd().is_none());
+    guards[1].stop();
 }
 
 /// The guard's log line for a successful leadership transfer.
 const TRANSFERRED: &str = "transferred leadership leader_id=";
 
-#[test]
-fn a_leader_transfers_leadership_before_it_stops() {
-    let dir = temp_dir();
-    let (mut guards, _) = cluster(&binary(Minor::V3_6), dir.path());
+fn a_leader_transfers_leadership_before_it_stops(guards: &mut [Guard]) {
     let leader = runtime().block_on(async {
         let report = guards[0].client().report().await.unwrap();
         let mut leads = Vec::new();
-        for guard in &guards {
+        for guard in &*guards {
             leads.push(Some(guard.client().report().await.unwrap().id) == report.leader);
         }
         leads.iter().position(|leads| *leads).unwrap()
@@ -212,8 +212,12 @@ fn a_leader_transfers_leadership_before_it_stops() {
     guards[leader].wait_ready();
     guards[leader].stop();
     assert_eq!(guards[leader].log().matches(TRANSFERRED).count(), 1);
+
+    guards[leader].start();
+    guards.iter().for_each(Guard::wait_ready);
 }
 
+#[tag(soak)]
 #[test]
 fn a_leader_waits_for_slow_voters_to_transfer_leadership() {
     let dir = temp_dir();
@@ -286,6 +290,7 @@ fn enable_tls(guard: &mut Guard, authorities: &Sides<Ca>) {
     }
 }
 
+#[tag(soak)]
 #[test]
 fn with_tls_the_guard_waits_for_certificates_and_transfers_leadership() {
     let (binary, dir) = (binary(Minor::V3_6), temp_dir());
@@ -428,11 +433,8 @@ fn a_failed_first_start_can_be_retried() {
 
 /// When only one volume of a cluster is left, the guard forces a single-member cluster. It retries after a
 /// failure, and never repeats that after a success.
-#[test]
-fn the_last_volume_becomes_a_single_member_cluster() {
-    let dir = temp_dir();
-    let (mut guards, _) = cluster(&binary(Minor::V3_6), dir.path());
-    for guard in &mut guards {
+fn the_last_volume_becomes_a_single_member_cluster(guards: &mut [Guard]) {
+    for guard in guards.iter_mut().filter(|guard| guard.etcd().is_some()) {
         guard.signal_etcd(Signal::KILL);
         guard.wait_exit();
     }
@@ -459,7 +461,7 @@ fn the_last_volume_becomes_a_single_member_cluster() {
 #[test]
 fn install_copies_the_binary() {
     let (dir, binary) = (temp_dir(), env!("CARGO_BIN_EXE_quorate"));
-    let install = |to: &std::path::Path| {
+    let install = |to: &Path| {
         Command::new(binary)
             .args(["member", "install", "--to"])
             .arg(to)

@@ -1,13 +1,12 @@
-//! Further cases of [`crate::guard`].
+//! The restart of a stalled new member in local mode, where `quorate up` does what the guard does in a Pod.
 
 use std::fs;
 
 use quorate_plan::version::Minor;
 use quorate_test::{etcd::binary, load::Load, tag, up::Up};
 
-/// Like the previous test, but in local mode, which has no guard. The members keep few raft entries, so they
-/// send a snapshot to each new member.
-#[tag(gate)]
+/// The members keep few raft entries, so they send a snapshot to each new member.
+#[tag(soak)]
 #[test]
 fn a_joining_member_in_local_mode_serves_clients_immediately() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

@@ -12,7 +12,7 @@ use quorate_test::{
     guard::Guard,
     hosts::succeeded,
     in_process::runtime,
-    test_versions,
+    tag, test_versions,
     up::processes_below,
 };
 use quorate_util::subprocess;
@@ -44,7 +44,7 @@ fn assert_trial(minor: Minor, dir: &Path, flags: &[&str], error: Option<&str>) {
 
 test_versions!(
     tls_options_must_serve_clients_and_peers:
-    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+    #[tag(soak)] V3_5, #[tag(soak)] V3_6, #[tag(soak)] V3_7
 );
 fn tls_options_must_serve_clients_and_peers(minor: Minor) {
     let dir = temp_dir();
@@ -63,6 +63,7 @@ fn tls_options_must_serve_clients_and_peers(minor: Minor) {
     }
 }
 
+#[tag(soak)]
 #[test]
 fn a_member_with_an_rsa_key_needs_an_rsa_suite() {
     let dir = temp_dir();

@@ -16,7 +16,7 @@ use quorate_test::{
 };
 use rustix::process::Signal;
 
-pub fn write_value(up: &Up) {
+fn write_value(up: &Up) {
     runtime().block_on(async {
         let mut client = connect(&endpoints(&up.dir())[0]).await.unwrap();
         client.put("truth", WRITTEN, None).await.unwrap();
@@ -50,6 +50,7 @@ pub fn start(minor: Minor) -> Up {
 }
 
 /// etcd 3.5's startup check misses the corruption, but the operator's hash comparison finds it.
+#[tag(gate)]
 #[test]
 fn divergence_is_reported_and_repaired_only_if_the_spec_allows_it() {
     let mut up = start(Minor::V3_5);
@@ -74,11 +75,21 @@ fn divergence_is_reported_and_repaired_only_if_the_spec_allows_it() {
     assert!(names.iter().all(|name| up.names().contains(name) == (*name != victim)));
 }
 
+quorate_test::test_versions!(
+    corruption_that_etcd_finds_is_repaired:
+    #[tag(gate, slow)] V3_6, #[tag(soak)] V3_7
+);
+
+fn corruption_that_etcd_finds_is_repaired(minor: Minor) {
+    let mut up = start(minor);
+
+    a_member_that_fails_its_corruption_check_is_replaced_only_if_the_spec_allows_it(&mut up);
+    a_member_for_which_an_alarm_is_raised_can_be_replaced(&up);
+    a_planned_restart_skips_the_initial_check_unless_the_spec_requires_it(&up);
+}
+
 /// With a CORRUPT alarm, all members reject writes, although they are otherwise ready.
-#[test]
-fn a_member_for_which_an_alarm_is_raised_can_be_replaced() {
-    let up = Up::start(&binary(Minor::V3_6), 3);
-    up.wait_ready(3);
+fn a_member_for_which_an_alarm_is_raised_can_be_replaced(up: &Up) {
     let victim = up.follower();
     let id = u64::from_str_radix(&up.member(&victim).unwrap().id.unwrap(), 16).unwrap();
     runtime().block_on(async {
@@ -100,17 +111,16 @@ fn a_member_for_which_an_alarm_is_raised_can_be_replaced() {
         let mut client = connect(&endpoints(&up.dir())[0]).await.unwrap();
         client.put("let in", "again", None).await.unwrap();
     });
+    up.wait_ready(3);
 }
 
 /// The initial corruption check stalls the other members, so it runs only where the data is in doubt.
-#[test]
-fn a_planned_restart_skips_the_initial_check_unless_the_spec_requires_it() {
-    let up = start(Minor::V3_6);
+fn a_planned_restart_skips_the_initial_check_unless_the_spec_requires_it(up: &Up) {
     let member = up.follower();
     let restart = || _ = up.succeed(&["restart", &member]);
 
-    assert!(!is_checked_after(&up, &member, restart));
-    assert!(is_checked_after(&up, &member, || up.signal_member(&member, Signal::KILL)));
+    assert!(!is_checked_after(up, &member, restart));
+    assert!(is_checked_after(up, &member, || up.signal_member(&member, Signal::KILL)));
 
     let processes = up.processes();
     let generation = up.status().observed_generation;
@@ -121,19 +131,18 @@ fn a_planned_restart_skips_the_initial_check_unless_the_spec_requires_it() {
     up.wait("the edit", HANG_TIMEOUT, |status| status.observed_generation > generation && status.is("Ready"));
     assert_eq!(up.processes(), processes, "the edit restarts no member");
 
-    assert!(is_checked_after(&up, &member, restart));
+    assert!(is_checked_after(up, &member, restart));
 }
 
-#[test]
-fn data_that_changed_after_a_clean_stop_is_checked() {
-    let mut up = start(Minor::V3_6);
-    write_value(&up);
+/// Returns the name of the member, which keeps failing its check.
+fn data_that_changed_after_a_clean_stop_is_checked(up: &mut Up) -> String {
+    write_value(up);
     let victim = up.follower();
     up.kill();
 
     let stop = Step::Stop { name: MemberName(victim.clone()) };
     runtime().block_on(async {
-        let mut operator = reconciler(&up, fast_policy()).await;
+        let mut operator = reconciler(up, fast_policy()).await;
         let (world, _) = operator.observe().await.unwrap();
         operator.execute(&world, &stop).await.unwrap();
     });
@@ -141,7 +150,8 @@ fn data_that_changed_after_a_clean_stop_is_checked() {
     corrupt(&up.member_dir(&victim).join("data"), "wrong");
 
     up.run();
-    wait_until("the check to fail", || member_log(&up, &victim).contains("checkInitialHashKV failed"));
+    wait_until("the check to fail", || member_log(up, &victim).contains("checkInitialHashKV failed"));
+    victim
 }
 
 /// Returns whether etcd runs its initial corruption check when it returns after `stop`.
@@ -163,16 +173,9 @@ fn member_log(up: &Up, member: &str) -> String {
 }
 
 /// Since etcd 3.6, a member refuses to start if its data differs from that of its peers.
-#[tag(gate)]
-#[test]
-fn a_member_that_fails_its_corruption_check_is_replaced_only_if_the_spec_allows_it() {
-    [Minor::V3_6, Minor::V3_7].into_iter().for_each(fails_its_corruption_check);
-}
-
-fn fails_its_corruption_check(minor: Minor) {
-    let mut up = start(minor);
+fn a_member_that_fails_its_corruption_check_is_replaced_only_if_the_spec_allows_it(up: &mut Up) {
     let names = up.names();
-    let victim = tamper(&mut up);
+    let victim = data_that_changed_after_a_clean_stop_is_checked(up);
     up.wait("the crash loop to be reported", Duration::from_secs(60), |status| {
         status
             .condition("Degraded")
@@ -189,7 +192,7 @@ fn fails_its_corruption_check(minor: Minor) {
     assert!(names.iter().all(|name| up.names().contains(name) == (*name != victim)));
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_guard_starts_a_member_that_only_one_peer_contradicts() {
     LOG_LEVELS.into_iter().for_each(starts_despite_one_peer);
@@ -218,7 +221,7 @@ fn starts_despite_one_peer(log_level: &str) {
 }
 
 /// Under load, the new member receives a snapshot and is restarted once.
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_member_is_replaced_while_another_one_has_different_data() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

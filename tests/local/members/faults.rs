@@ -16,7 +16,7 @@ use rustix::process::Signal;
 
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(90);
 
-async fn form(up: &Up) -> World {
+async fn settle(up: &Up) -> World {
     drive(up, fast_policy(), CHANGE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(3)).await
 }
 
@@ -33,195 +33,189 @@ fn client(member: &Member) -> MemberClient {
     MemberClient::new(endpoint, Http::new(), None)
 }
 
-#[tag(gate)]
-#[test]
-fn an_add_with_a_lost_response_is_not_repeated() {
-    for minor in [Minor::V3_5, Minor::V3_6, Minor::V3_7] {
-        let up = Up::prepare(&binary(minor), 3);
-        runtime().block_on(async {
-            form(&up).await;
-            resize(&up, 5);
-            let mut adds = 0;
-            // The operator crashes before it can act on the response to the first add.
-            let lost = |_: &World, step: &Step, result: &Result<(), _>| match step {
-                Step::AddLearner { .. } if result.is_ok() => {
-                    adds += 1;
-                    if adds == 1 {
-                        AfterStep::Crash
-                    } else {
-                        AfterStep::Continue
-                    }
-                }
-                _ => AfterStep::Continue,
-            };
-            let world = drive(&up, fast_policy(), CHANGE_TIMEOUT, lost, settled(5)).await;
-            assert_eq!(adds, 2, "{minor}: each new member is added exactly once");
-            let Membership::Known(list) = world.membership else {
-                panic!("no member list")
-            };
-            assert_eq!(list.len(), 5);
-        });
-    }
+async fn shrink(up: &Up) {
+    resize(up, 3);
+    settle(up).await;
 }
 
-#[tag(gate)]
-#[test]
-fn adding_the_same_learner_twice_is_idempotent() {
-    let up = Up::prepare(&binary(Minor::V3_6), 3);
+quorate_test::test_versions!(
+    interrupted_membership_changes_are_completed:
+    #[tag(soak)] V3_5, #[tag(gate, slow)] V3_6, #[tag(soak)] V3_7
+);
+
+fn interrupted_membership_changes_are_completed(minor: Minor) {
+    let up = Up::prepare(&binary(minor), 3);
     runtime().block_on(async {
-        form(&up).await;
-        resize(&up, 5);
-        let stop = |_: &World, step: &Step, result: &Result<(), _>| {
-            if matches!(step, Step::AddLearner { .. }) && result.is_ok() {
-                AfterStep::Stop
+        a_cluster_that_never_forms_is_bootstrapped_again_with_new_names(&up).await;
+
+        an_add_with_a_lost_response_is_not_repeated(&up).await;
+        shrink(&up).await;
+
+        adding_the_same_learner_twice_is_idempotent(&up).await;
+        shrink(&up).await;
+
+        a_learner_that_never_catches_up_is_replaced(&up).await;
+        shrink(&up).await;
+
+        a_learner_whose_directory_is_deleted_before_it_starts_is_replaced(&up).await;
+        shrink(&up).await;
+
+        the_cluster_recovers_from_a_removal_that_may_commit_late(&up).await;
+    });
+}
+
+async fn an_add_with_a_lost_response_is_not_repeated(up: &Up) {
+    resize(up, 5);
+    let mut adds = 0;
+    // The operator crashes before it can act on the response to the first add.
+    let lost = |_: &World, step: &Step, result: &Result<(), _>| match step {
+        Step::AddLearner { .. } if result.is_ok() => {
+            adds += 1;
+            if adds == 1 {
+                AfterStep::Crash
             } else {
                 AfterStep::Continue
             }
-        };
-        let world = drive(&up, fast_policy(), CHANGE_TIMEOUT, stop, |_, _| false).await;
-        let reserved = world.members.iter().find(|member| member.admission.is_none()).unwrap();
-        let step = Step::AddLearner { name: reserved.name.clone(), peer_url: reserved.peer_url.clone() };
-        let mut operator = reconciler(&up, fast_policy()).await;
-        operator.ensure().await.unwrap();
-        let (world, _) = operator.observe().await.unwrap();
-        operator
-            .execute(&world, &step)
-            .await
-            .expect("etcd reports that the peer URL already exists, which counts as success");
-        operator.ensure().await.unwrap();
-        let (world, _) = operator.observe().await.unwrap();
-        let Membership::Known(list) = world.membership else {
-            panic!("no member list")
-        };
-        assert_eq!(list.iter().filter(|member| member.learner).count(), 1);
-        drive(&up, fast_policy(), CHANGE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(5)).await;
-    });
-}
-
-#[tag(gate)]
-#[test]
-fn the_cluster_recovers_from_a_removal_that_may_commit_late() {
-    let up = Up::prepare(&binary(Minor::V3_6), 3);
-    runtime().block_on(async {
-        let world = form(&up).await;
-        let leads =
-            |member: &&Member| member.report.as_ref().is_some_and(|report| report.leader == Some(report.id));
-        let leader = world.members.iter().find(leads).unwrap();
-        let others: Vec<_> = world.members.iter().filter(|member| member.name != leader.name).collect();
-        // The leader rejects removals until its peer connections are 5 s old.
-        tokio::time::sleep(Duration::from_secs(6)).await;
-        for member in &others {
-            up.signal_member(&member.name.0, Signal::KILL);
         }
-        // In the first second after quorum loss, the request times out instead of being rejected.
-        let gone = others[0];
-        let failure = client(leader).remove(gone.report.as_ref().unwrap().id).await.unwrap_err();
-        assert_eq!(failure.class, Class::Ambiguous, "{failure}");
-        // After the killed members restart, the removal commits if the old leader is elected, and is dropped
-        // if another member is. Either way the cluster recovers.
-        let world =
-            drive(&up, fast_policy(), CHANGE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(3)).await;
-        let stayed = world.members.iter().any(|member| member.name == gone.name);
-        println!(
-            "the removal {}",
-            if stayed {
-                "was dropped"
-            } else {
-                "committed late, and the member was replaced"
-            }
-        );
-        let names: Vec<_> = world.members.iter().map(|member| member.name.0.clone()).collect();
-        assert_eq!(member_dirs(&up.dir()), names);
-        assert_eq!(up.processes().len(), 3);
-    });
+        _ => AfterStep::Continue,
+    };
+    let world = drive(up, fast_policy(), CHANGE_TIMEOUT, lost, settled(5)).await;
+    assert_eq!(adds, 2, "each new member is added exactly once");
+    let Membership::Known(list) = world.membership else {
+        panic!("no member list")
+    };
+    assert_eq!(list.len(), 5);
 }
 
-#[tag(gate)]
-#[test]
-fn a_learner_that_never_catches_up_is_replaced() {
-    let up = Up::prepare(&binary(Minor::V3_6), 3);
-    runtime().block_on(async {
-        form(&up).await;
-        resize(&up, 5);
-        let policy = Policy { learner_timeout: Duration::from_secs(15), ..fast_policy() };
-        let (mut frozen, mut removed) = (None, Vec::new());
-        let freeze = |_: &World, step: &Step, result: &Result<(), _>| {
-            match step {
-                Step::Start { name, .. } if frozen.is_none() && result.is_ok() => {
-                    up.signal_member(&name.0, Signal::STOP);
-                    frozen = Some(name.0.clone());
-                }
-                Step::Remove { id, .. } if result.is_ok() => removed.push(*id),
-                _ => {}
-            }
+async fn adding_the_same_learner_twice_is_idempotent(up: &Up) {
+    resize(up, 5);
+    let stop = |_: &World, step: &Step, result: &Result<(), _>| {
+        if matches!(step, Step::AddLearner { .. }) && result.is_ok() {
+            AfterStep::Stop
+        } else {
             AfterStep::Continue
-        };
-        let world = drive(&up, policy, CHANGE_TIMEOUT, freeze, settled(5)).await;
-        let frozen = frozen.unwrap();
-        assert_eq!(removed.len(), 1, "one learner was removed");
-        assert!(!world.members.iter().any(|member| member.name.0 == frozen), "the learner was replaced");
-        assert!(!up.member_dir(&frozen).exists());
-        assert_eq!(up.processes().len(), 5, "the frozen process is gone too");
-    });
-}
-
-#[tag(gate)]
-#[test]
-fn a_learner_whose_directory_is_deleted_before_it_starts_is_replaced() {
-    let up = Up::prepare(&binary(Minor::V3_6), 3);
-    runtime().block_on(async {
-        form(&up).await;
-        resize(&up, 5);
-        let mut deleted = None;
-        let delete = |_: &World, step: &Step, result: &Result<(), _>| {
-            if let Step::AddLearner { name, .. } = step
-                && result.is_ok()
-                && deleted.is_none()
-            {
-                std::fs::remove_dir_all(up.member_dir(&name.0)).unwrap();
-                deleted = Some(name.clone());
-                // Recovery must not depend on the operator's in-memory state.
-                return AfterStep::Crash;
-            }
-            AfterStep::Continue
-        };
-        let world = drive(&up, fast_policy(), CHANGE_TIMEOUT, delete, settled(5)).await;
-        let Membership::Known(list) = world.membership else {
-            panic!("no member list")
-        };
-        assert_eq!(list.len(), 5, "{list:?}");
-        assert!(world.members.iter().all(|member| Some(&member.name) != deleted.as_ref()));
-    });
-}
-
-#[tag(gate)]
-#[test]
-fn a_cluster_that_never_forms_is_bootstrapped_again_with_new_names() {
-    let up = Up::prepare(&binary(Minor::V3_6), 3);
-    runtime().block_on(async {
-        let policy = Policy { bootstrap_timeout: Duration::from_secs(3), ..fast_policy() };
-        let mut first = Vec::new();
-        let freeze = |_: &World, step: &Step, result: &Result<(), _>| {
-            if let Step::Start { name, .. } = step
-                && result.is_ok()
-                && first.len() < 3
-            {
-                // Freeze two of the three members, so that no leader can be elected.
-                if first.len() < 2 {
-                    up.signal_member(&name.0, Signal::STOP);
-                }
-                first.push(name.0.clone());
-            }
-            AfterStep::Continue
-        };
-        let world = drive(&up, policy, CHANGE_TIMEOUT, freeze, settled(3)).await;
-        assert_eq!(first.len(), 3);
-        for name in &first {
-            assert!(!world.members.iter().any(|member| member.name.0 == *name), "{name} is not used again");
-            assert!(!up.member_dir(name).exists());
         }
-        assert_eq!(up.processes().len(), 3);
-    });
+    };
+    let world = drive(up, fast_policy(), CHANGE_TIMEOUT, stop, |_, _| false).await;
+    let reserved = world.members.iter().find(|member| member.admission.is_none()).unwrap();
+    let step = Step::AddLearner { name: reserved.name.clone(), peer_url: reserved.peer_url.clone() };
+    let mut operator = reconciler(up, fast_policy()).await;
+    operator.ensure().await.unwrap();
+    let (world, _) = operator.observe().await.unwrap();
+    operator
+        .execute(&world, &step)
+        .await
+        .expect("etcd reports that the peer URL already exists, which counts as success");
+    operator.ensure().await.unwrap();
+    let (world, _) = operator.observe().await.unwrap();
+    let Membership::Known(list) = world.membership else {
+        panic!("no member list")
+    };
+    assert_eq!(list.iter().filter(|member| member.learner).count(), 1);
+    drive(up, fast_policy(), CHANGE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(5)).await;
+}
+
+async fn the_cluster_recovers_from_a_removal_that_may_commit_late(up: &Up) {
+    let world = settle(up).await;
+    let leads =
+        |member: &&Member| member.report.as_ref().is_some_and(|report| report.leader == Some(report.id));
+    let leader = world.members.iter().find(leads).unwrap();
+    let others: Vec<_> = world.members.iter().filter(|member| member.name != leader.name).collect();
+    // The leader rejects removals until its peer connections are 5 s old.
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    for member in &others {
+        up.signal_member(&member.name.0, Signal::KILL);
+    }
+    // In the first second after quorum loss, the request times out instead of being rejected.
+    let gone = others[0];
+    let failure = client(leader).remove(gone.report.as_ref().unwrap().id).await.unwrap_err();
+    assert_eq!(failure.class, Class::Ambiguous, "{failure}");
+    // After the killed members restart, the removal commits if the old leader is elected, and is dropped
+    // if another member is. Either way the cluster recovers.
+    let world = settle(up).await;
+    let stayed = world.members.iter().any(|member| member.name == gone.name);
+    println!(
+        "the removal {}",
+        if stayed {
+            "was dropped"
+        } else {
+            "committed late, and the member was replaced"
+        }
+    );
+    let names: Vec<_> = world.members.iter().map(|member| member.name.0.clone()).collect();
+    assert_eq!(member_dirs(&up.dir()), names);
+    assert_eq!(up.processes().len(), 3);
+}
+
+async fn a_learner_that_never_catches_up_is_replaced(up: &Up) {
+    resize(up, 5);
+    let policy = Policy { learner_timeout: Duration::from_secs(15), ..fast_policy() };
+    let (mut frozen, mut removed) = (None, Vec::new());
+    let freeze = |_: &World, step: &Step, result: &Result<(), _>| {
+        match step {
+            Step::Start { name, .. } if frozen.is_none() && result.is_ok() => {
+                up.signal_member(&name.0, Signal::STOP);
+                frozen = Some(name.0.clone());
+            }
+            Step::Remove { id, .. } if result.is_ok() => removed.push(*id),
+            _ => {}
+        }
+        AfterStep::Continue
+    };
+    let world = drive(up, policy, CHANGE_TIMEOUT, freeze, settled(5)).await;
+    let frozen = frozen.unwrap();
+    assert_eq!(removed.len(), 1, "one learner was removed");
+    assert!(!world.members.iter().any(|member| member.name.0 == frozen), "the learner was replaced");
+    assert!(!up.member_dir(&frozen).exists());
+    assert_eq!(up.processes().len(), 5, "the frozen process is gone too");
+}
+
+async fn a_learner_whose_directory_is_deleted_before_it_starts_is_replaced(up: &Up) {
+    resize(up, 5);
+    let mut deleted = None;
+    let delete = |_: &World, step: &Step, result: &Result<(), _>| {
+        if let Step::AddLearner { name, .. } = step
+            && result.is_ok()
+            && deleted.is_none()
+        {
+            std::fs::remove_dir_all(up.member_dir(&name.0)).unwrap();
+            deleted = Some(name.clone());
+            // Recovery must not depend on the operator's in-memory state.
+            return AfterStep::Crash;
+        }
+        AfterStep::Continue
+    };
+    let world = drive(up, fast_policy(), CHANGE_TIMEOUT, delete, settled(5)).await;
+    let Membership::Known(list) = world.membership else {
+        panic!("no member list")
+    };
+    assert_eq!(list.len(), 5, "{list:?}");
+    assert!(world.members.iter().all(|member| Some(&member.name) != deleted.as_ref()));
+}
+
+async fn a_cluster_that_never_forms_is_bootstrapped_again_with_new_names(up: &Up) {
+    let policy = Policy { bootstrap_timeout: Duration::from_secs(3), ..fast_policy() };
+    let mut first = Vec::new();
+    let freeze = |_: &World, step: &Step, result: &Result<(), _>| {
+        if let Step::Start { name, .. } = step
+            && result.is_ok()
+            && first.len() < 3
+        {
+            // Freeze two of the three members, so that no leader can be elected.
+            if first.len() < 2 {
+                up.signal_member(&name.0, Signal::STOP);
+            }
+            first.push(name.0.clone());
+        }
+        AfterStep::Continue
+    };
+    let world = drive(up, policy, CHANGE_TIMEOUT, freeze, settled(3)).await;
+    assert_eq!(first.len(), 3);
+    for name in &first {
+        assert!(!world.members.iter().any(|member| member.name.0 == *name), "{name} is not used again");
+        assert!(!up.member_dir(name).exists());
+    }
+    assert_eq!(up.processes().len(), 3);
 }
 
 /// Runs etcdctl against the cluster, bypassing the operator.
@@ -261,7 +255,7 @@ fn lacks_role(status: &ClusterStatus) -> bool {
         .is_some_and(|condition| condition.reason == "RoleMissing")
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn manually_enabled_authentication_keeps_all_members_in_service() {
     let up = Up::start(&binary(Minor::V3_6), 3);
@@ -287,7 +281,7 @@ fn manually_enabled_authentication_keeps_all_members_in_service() {
     up.wait_ready(5);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn under_tls_the_operator_is_a_user_that_needs_a_role() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

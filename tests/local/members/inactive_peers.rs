@@ -3,7 +3,7 @@
 use quorate_plan::version::Minor;
 use quorate_test::{etcd::binary, scenario::inactive_peers, tag, up::Up};
 
-#[tag(gate, root)]
+#[tag(soak, root)]
 #[test]
 fn members_change_although_etcd_has_marked_peers_as_inactive() {
     for minor in Minor::ALL {

@@ -1,8 +1,7 @@
-//! Members that fail, diverge or cannot be reached.
+//! Scaling, and members that fail, diverge or cannot be reached.
 
 mod damage;
 pub mod divergence;
-mod explain;
 mod faults;
 mod inactive_peers;
 mod repair;

@@ -16,6 +16,40 @@ use rustix::process::Signal;
 /// The timeout for a replacement. The performance limit is in benches/one_machine/budget.rs.
 const REPLACE_TIMEOUT: Duration = Duration::from_secs(60);
 
+#[test]
+fn members_are_restarted_or_replaced_until_a_majority_is_lost() {
+    let up = Up::start(&binary(Minor::V3_6), 3);
+    up.wait_ready(3);
+
+    two_of_three_killed_members_are_restarted(&up);
+    a_member_without_data_is_replaced(&up, Fault::LeaderRunning);
+    the_loss_of_a_majority_is_left_to_the_administrator(&up, true);
+}
+
+#[tag(gate, slow)]
+#[test]
+fn a_member_is_replaced_only_with_proof_or_on_request() {
+    let up = Up::start(&binary(Minor::V3_6), 3);
+    up.wait_ready(3);
+
+    for fault in [Fault::LeaderDown, Fault::FollowerRunning, Fault::FollowerDown] {
+        a_member_without_data_is_replaced(&up, fault);
+    }
+    a_request_replaces_or_restarts_a_member(&up);
+    a_crash_looping_member_is_reported_and_not_replaced(&up);
+    the_loss_of_a_majority_is_left_to_the_administrator(&up, false);
+}
+
+quorate_test::test_versions!(members_without_data_are_replaced: #[tag(soak)] V3_5, #[tag(soak)] V3_7);
+
+fn members_without_data_are_replaced(minor: Minor) {
+    let up = Up::start(&binary(minor), 3);
+    up.wait_ready(3);
+
+    a_member_without_data_is_replaced(&up, Fault::LeaderRunning);
+    a_member_without_data_is_replaced(&up, Fault::FollowerDown);
+}
+
 fn has(status: &ClusterStatus, name: &str) -> bool {
     status.members.iter().any(|member| member.name == name)
 }
@@ -28,16 +62,14 @@ fn replaced(up: &Up, name: &str) -> Duration {
 
 /// Which member loses its data directory, and whether its process keeps running.
 #[derive(Clone, Copy, Debug)]
-pub enum Fault {
+enum Fault {
     FollowerRunning,
     LeaderRunning,
     FollowerDown,
     LeaderDown,
 }
 
-pub fn lose_data(minor: Minor, fault: Fault) {
-    let up = Up::start(&binary(minor), 3);
-    up.wait_ready(3);
+fn a_member_without_data_is_replaced(up: &Up, fault: Fault) {
     let before = up.names();
     let victim = match fault {
         Fault::FollowerRunning | Fault::FollowerDown => up.follower(),
@@ -55,9 +87,9 @@ pub fn lose_data(minor: Minor, fault: Fault) {
             up.signal_member(&victim, Signal::KILL);
         }
     }
-    let elapsed = replaced(&up, &victim);
+    let elapsed = replaced(up, &victim);
     let outcome = load.finish();
-    println!("{minor} {fault:?}: replaced after {elapsed:.1?}; {outcome}");
+    println!("{fault:?}: replaced after {elapsed:.1?}; {outcome}");
     assert_eq!(outcome.lost, 0, "acknowledged writes were lost");
     let after = up.status();
     let fresh: Vec<_> = after.members.iter().filter(|member| !before.contains(&member.name)).collect();
@@ -67,35 +99,10 @@ pub fn lose_data(minor: Minor, fault: Fault) {
     assert_eq!(up.processes().len(), 3);
 }
 
-#[test]
-fn a_running_leader_is_replaced_when_its_directory_is_deleted() {
-    lose_data(Minor::V3_6, Fault::LeaderRunning);
-}
-
-#[test]
-fn a_stopped_leader_is_replaced_when_its_directory_is_deleted() {
-    lose_data(Minor::V3_6, Fault::LeaderDown);
-}
-
-#[tag(soak)]
-#[test]
-fn members_with_deleted_directories_are_replaced_on_3_5() {
-    lose_data(Minor::V3_5, Fault::LeaderRunning);
-    lose_data(Minor::V3_5, Fault::FollowerDown);
-}
-
-#[tag(soak)]
-#[test]
-fn members_with_deleted_directories_are_replaced_on_3_7() {
-    lose_data(Minor::V3_7, Fault::LeaderRunning);
-    lose_data(Minor::V3_7, Fault::FollowerDown);
-}
-
 /// Deletes two of three data directories. No member may be removed or wiped, and the condition must explain
 /// how to recover.
-pub fn majority_lost(kill: bool) {
-    let up = Up::start(&binary(Minor::V3_6), 3);
-    up.wait_ready(3);
+fn the_loss_of_a_majority_is_left_to_the_administrator(up: &Up, kill: bool) {
+    let log_offset = up.log().len();
     let before = up.names();
     let lost: Vec<_> = before.iter().take(2).cloned().collect();
     for name in &lost {
@@ -123,31 +130,21 @@ pub fn majority_lost(kill: bool) {
     assert_eq!(up.names(), before, "no member was removed or added");
     let survivor = before.iter().find(|name| !lost.contains(name)).unwrap();
     assert!(up.member_dir(survivor).join("data/member/snap/db").exists(), "the last copy is untouched");
-    let log = up.log();
+    let log = up.log().split_off(log_offset);
     for step in ["step=\"Remove\"", "step=\"Discard\"", "step=\"AddLearner\"", "step=\"Reserve\" member=demo"]
     {
-        let steps = log.matches(step).count();
-        let expected = if step.contains("Reserve") { 3 } else { 0 };
-        assert_eq!(steps, expected, "{step} in\n{log}");
+        assert!(!log.contains(step), "{step} in\n{log}");
     }
 }
 
-#[test]
-fn two_of_three_killed_members_lose_their_directories() {
-    majority_lost(true);
-}
-
-#[test]
-fn two_of_three_killed_members_are_restarted() {
-    let up = Up::start(&binary(Minor::V3_6), 3);
-    up.wait_ready(3);
+fn two_of_three_killed_members_are_restarted(up: &Up) {
     let before = up.status();
     let names = up.names();
     let load = Load::start(&up.dir(), RATE);
+    let previous: Vec<_> = names.iter().take(2).map(|name| up.member_pid(name)).collect();
     for name in names.iter().take(2) {
         up.signal_member(name, Signal::KILL);
     }
-    let previous: Vec<_> = names.iter().take(2).map(|name| up.member_pid(name)).collect();
     up.wait("both members to restart", Duration::from_secs(30), |status| {
         status.is("Ready")
             && names
@@ -160,31 +157,10 @@ fn two_of_three_killed_members_are_restarted() {
     assert_eq!(outcome.lost, 0);
     assert_eq!(up.names(), names, "no member was replaced");
     assert_eq!(up.status().cluster_id, before.cluster_id);
-}
-
-#[tag(gate)]
-#[test]
-fn a_running_follower_is_replaced_when_its_directory_is_deleted() {
-    lose_data(Minor::V3_6, Fault::FollowerRunning);
-}
-
-#[tag(gate)]
-#[test]
-fn a_stopped_follower_is_replaced_when_its_directory_is_deleted() {
-    lose_data(Minor::V3_6, Fault::FollowerDown);
-}
-
-#[tag(gate)]
-#[test]
-fn two_of_three_running_members_lose_their_directories() {
-    majority_lost(false);
-}
-
-#[tag(gate)]
-#[test]
-fn a_crash_looping_member_is_reported_and_not_replaced() {
-    let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
+}
+
+fn a_crash_looping_member_is_reported_and_not_replaced(up: &Up) {
     let victim = up.follower();
     let names = up.names();
     up.signal_member(&victim, Signal::STOP);
@@ -205,11 +181,7 @@ fn a_crash_looping_member_is_reported_and_not_replaced() {
     assert_eq!(up.names(), names, "the member restarted with its own data");
 }
 
-#[tag(gate)]
-#[test]
-fn a_request_replaces_or_restarts_a_member() {
-    let up = Up::start(&binary(Minor::V3_6), 3);
-    up.wait_ready(3);
+fn a_request_replaces_or_restarts_a_member(up: &Up) {
     let load = Load::start(&up.dir(), RATE);
     let leader = up.leader();
     let pid = up.member_pid(&leader);
@@ -227,4 +199,5 @@ fn a_request_replaces_or_restarts_a_member() {
     let missing = up.command(&["replace", "demo-nobody"]);
     assert_eq!(missing.status.code(), Some(4));
     assert!(String::from_utf8_lossy(&missing.stderr).contains("member demo-nobody not found"));
+    up.wait_ready(3);
 }

@@ -14,7 +14,6 @@ use std::{
 
 use quorate_plan::{quorum, version::Minor};
 use quorate_test::{
-    HANG_TIMEOUT,
     etcd::{binary, http_status},
     load::{Load, RATE},
     output::assert_exit_code,
@@ -22,27 +21,15 @@ use quorate_test::{
     up::{Up, read_status},
 };
 
+#[tag(gate)]
 #[test]
-fn manifest_edits_are_applied_and_scale_keeps_comments() {
+fn the_last_size_wins() {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
-    up.succeed(&["scale", "5"]);
-    let text = std::fs::read_to_string(up.dir().join("cluster.yaml")).unwrap();
-    assert!(text.starts_with("# A comment that stays.\n") && text.contains("size: 5"), "{text}");
-    let elapsed =
-        up.wait("the edit to be observed", HANG_TIMEOUT, |status| status.observed_generation == Some(2));
-    println!("observed after {elapsed:.0?}");
-    up.wait_ready(5);
-    // An invalid edit is reported and changes nothing. The next valid edit is applied.
-    up.write_manifest("{size: 4}");
-    up.wait("the edit to be rejected", HANG_TIMEOUT, |status| {
-        status
-            .condition("SpecApplied")
-            .is_some_and(|condition| condition.status == "False" && condition.message.contains("size"))
-    });
-    assert_eq!(up.status().ready_members, 5);
-    up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
-    up.wait_ready(3);
+
+    flip(&up, &[(5, 700), (3, 3000)]);
+    a_wait_for_a_size_fails_when_someone_else_reverts_it(&up);
+    flip(&up, &[(7, 9000), (5, 1000)]);
 }
 
 /// Polls the members, and checks that the healthy voters are a quorum of the listed voters.
@@ -89,9 +76,8 @@ impl Watch {
     }
 }
 
-fn flip(sizes: &[(i64, u64)]) {
-    let up = Up::start(&binary(Minor::V3_6), 3);
-    up.wait_ready(3);
+/// Requests each size and pauses for its milliseconds, whether or not the cluster has reached that size.
+fn flip(up: &Up, sizes: &[(i64, u64)]) {
     let load = Load::start(&up.dir(), RATE);
     let watch = Watch::start(&up.dir());
     let mut last = 3;
@@ -108,23 +94,7 @@ fn flip(sizes: &[(i64, u64)]) {
     assert_eq!(i64::try_from(up.processes().len()).unwrap(), last);
 }
 
-#[tag(gate)]
-#[test]
-fn from_3_to_5_and_back_within_a_second() {
-    flip(&[(5, 700), (3, 3000)]);
-}
-
-#[tag(gate)]
-#[test]
-fn from_3_to_7_and_to_5_while_still_scaling() {
-    flip(&[(7, 9000), (5, 1000)]);
-}
-
-#[tag(gate)]
-#[test]
-fn a_wait_for_a_size_fails_when_someone_else_reverts_it() {
-    let up = Up::start(&binary(Minor::V3_6), 3);
-    up.wait_ready(3);
+fn a_wait_for_a_size_fails_when_someone_else_reverts_it(up: &Up) {
     let mut waiting = up.prepared(&["scale", "5", "--wait", "--timeout=2m"]);
     let waiting = waiting.stderr(Stdio::piped()).spawn().unwrap();
 
@@ -132,4 +102,5 @@ fn a_wait_for_a_size_fails_when_someone_else_reverts_it() {
     up.succeed(&["scale", "3"]);
     let stderr = assert_exit_code(&waiting.wait_with_output().unwrap(), 1);
     assert!(stderr.contains("someone else has set spec.size to 3"), "{stderr}");
+    up.wait_ready(3);
 }

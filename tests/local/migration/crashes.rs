@@ -1,4 +1,4 @@
-//! Further cases of [`super`].
+//! A migration in which the operator crashes after every step, and members are killed.
 
 use std::sync::Arc;
 
@@ -87,19 +87,19 @@ fn with_kills(of_old: bool, abandoned: bool) {
     assert!(outcome.lost == 0 && outcome.acknowledged() > if abandoned { 10 } else { 100 }, "{outcome}");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn the_operator_and_a_source_member_are_killed_at_each_step() {
     with_kills(true, false);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn the_operator_and_a_new_member_are_killed_at_each_step() {
     with_kills(false, false);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn the_operator_and_a_source_member_are_killed_at_each_step_of_abandoning() {
     with_kills(true, true);

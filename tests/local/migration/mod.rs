@@ -18,26 +18,26 @@ use quorate_test::{
     up::{Up, command},
 };
 
-pub const RATE: u32 = 20;
+const RATE: u32 = 20;
 
 pub fn urls(old: &Cluster) -> Vec<String> {
     old.members.iter().map(|member| member.client_url.clone()).collect()
 }
 
-pub fn joiner(old: &Cluster, endpoints: &[String], more: &str) -> Up {
+fn joiner(old: &Cluster, endpoints: &[String], more: &str) -> Up {
     let up = Up::prepare(&old.binary, 3);
     up.write_spec(&format!("{{size: 3, bootstrap: {{join: {{endpoints: {endpoints:?}, {more}}}}}}}"));
     up
 }
 
-pub fn join(old: &Cluster, more: &str) -> Up {
+fn join(old: &Cluster, more: &str) -> Up {
     let mut up = joiner(old, &urls(old)[..1], more);
     up.run();
     up.wait("source members and new members are serving", SECONDS(90), at("BothServe"));
     up
 }
 
-pub fn finish_migration(up: &Up, how: &str) {
+fn finish_migration(up: &Up, how: &str) {
     up.succeed(&["join", how, "--wait", "--timeout=90"]);
 }
 
@@ -57,7 +57,7 @@ fn assert_undisturbed(load: Load) {
 
 quorate_test::test_versions!(
     clients_write_watch_and_hold_leases_all_the_time:
-    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+    #[tag(soak)] V3_5, #[tag(gate)] V3_6, #[tag(soak)] V3_7
 );
 
 fn clients_write_watch_and_hold_leases_all_the_time(minor: Minor) {
@@ -94,6 +94,7 @@ fn clients_write_watch_and_hold_leases_all_the_time(minor: Minor) {
     assert!(!up.succeed(&["explain"]).contains("auto-compaction"), "auto-compaction stays disabled");
 }
 
+#[tag(soak)]
 #[test]
 fn an_unsuitable_source_cluster_is_rejected_and_unchanged() {
     let keys = certificates("IP:127.0.0.1");
@@ -153,6 +154,7 @@ fn an_unsuitable_source_cluster_is_rejected_and_unchanged() {
     refused(&joiner(&old, &all[..1], ""), "the source cluster has no quorum");
 }
 
+#[tag(soak)]
 #[test]
 fn the_source_ca_signs_until_it_is_rotated_and_the_cluster_is_exported() {
     let (mut old, keys) = (Cluster::start(&binary(Minor::V3_6), 0, &[]), certificates("IP:127.0.0.1"));
@@ -223,7 +225,7 @@ fn the_source_ca_signs_until_it_is_rotated_and_the_cluster_is_exported() {
     assert!(succeeded(found.unwrap()).contains("load/"));
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_single_member_with_a_password_is_left_as_it_was() {
     let old = Cluster::start(&binary(Minor::V3_5), 1, &[]);
@@ -267,7 +269,7 @@ fn a_single_member_with_a_password_is_left_as_it_was() {
     assert!(!up.log().contains("sesame"));
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_manually_replaced_source_member_is_found_and_users_are_kept() {
     let mut old = Cluster::start(&binary(Minor::V3_6), 3, &["--strict-reconfig-check=false"]);

@@ -20,7 +20,7 @@ use super::{END_OF_LONG_LOG, long_log};
 
 quorate_test::test_versions!(
     a_report_has_no_secrets_and_survives_failures:
-    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+    #[tag(soak)] V3_5, #[tag(soak)] V3_6, #[tag(soak)] V3_7
 );
 
 fn a_report_has_no_secrets_and_survives_failures(minor: Minor) {

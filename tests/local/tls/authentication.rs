@@ -32,17 +32,10 @@ use quorate_test::{
     up::{Up, processes_below},
 };
 
-use super::{DAY, UNSET, authority, files_below, read, serves, start, urls};
+use super::{DAY, authority, files_below, read, serves, start, urls};
 
-quorate_test::test_versions!(
-    untrusted_clients_and_peers_are_rejected:
-    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
-);
-
-fn untrusted_clients_and_peers_are_rejected(minor: Minor) {
-    // A new cluster uses TLS by default.
-    let up = start(minor, UNSET);
-    assert!(urls(&up).iter().all(|url| url.starts_with("https://")), "{:?}", urls(&up));
+pub fn untrusted_clients_and_peers_are_rejected(up: &Up) {
+    assert!(urls(up).iter().all(|url| url.starts_with("https://")), "{:?}", urls(up));
 
     // Run etcdctl with the `export` line that `up` logged, as a user would.
     let printed = || up.log().lines().find_map(|line| Some(line.split_once("export ")?.1.to_owned()));
@@ -60,9 +53,9 @@ fn untrusted_clients_and_peers_are_rejected(minor: Minor) {
     let ca = read(tls.join("ca.crt"));
     let request = Request { common_name: "client".into(), names: Vec::new() };
     let of = |authority: &Ca| authority.issue(&request, Timestamp::now(), DAY).unwrap();
-    let peer = of(&authority(&up, "peer"));
+    let peer = of(&authority(up, "peer"));
     let foreign = of(&Ca::generate("demo client authority", Timestamp::now(), DAY).unwrap());
-    let good = of(&authority(&up, "client"));
+    let good = of(&authority(up, "client"));
 
     runtime().block_on(async {
         let accepts = async |key_pair: Option<(&str, &SecretKey)>| {
@@ -85,7 +78,7 @@ fn untrusted_clients_and_peers_are_rejected(minor: Minor) {
     let peer_url = up.status().members[0].peer_url.clone();
     peer_port_accepts_only_peers(
         &peer_url,
-        authority(&up, "peer").certificate(),
+        authority(up, "peer").certificate(),
         &peer,
         &[
             ("a certificate from the client CA", Some(&good)),
@@ -97,12 +90,12 @@ fn untrusted_clients_and_peers_are_rejected(minor: Minor) {
         assert_eq!(alert_for_tls_1_1(url), Some(70), "TLS 1.1 at {url}: protocol_version");
     }
 
-    only_the_owner_reads_keys(&up);
+    only_the_owner_reads_keys(up);
 }
 
 quorate_test::test_versions!(
     members_are_observed_without_credentials:
-    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+    #[tag(soak)] V3_5, #[tag(soak)] V3_6, #[tag(soak)] V3_7
 );
 
 /// Without client TLS the operator has no etcd user, and peers reject a certificate that is issued for

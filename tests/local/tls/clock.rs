@@ -15,7 +15,7 @@ use super::{
 
 const HOUR: i64 = 3600;
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn one_hour_of_clock_skew_is_tolerated_four_are_reported_and_no_key_is_logged() {
     let clock = Clock::find();
@@ -23,7 +23,7 @@ fn one_hour_of_clock_skew_is_tolerated_four_are_reported_and_no_key_is_logged() 
     four_hours_ahead_is_reported_and_restarts_no_member(up, &clock);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_clock_that_is_behind_does_no_harm() {
     let clock = Clock::find();

@@ -4,17 +4,15 @@ use std::fs;
 
 use jiff::Timestamp;
 use quorate_pki::{Certificate, Request, SecretKey};
-use quorate_plan::{status::ClusterStatus, version::Minor};
+use quorate_plan::status::ClusterStatus;
 use quorate_test::{
     SECONDS,
     up::{Up, processes_below},
 };
 
-use super::{DAY, SECURED, authority, authority_files, read, start};
+use super::{DAY, authority, authority_files, read};
 
-#[test]
-fn damaged_files_are_reissued_or_reported_without_a_restart() {
-    let up = start(Minor::V3_6, SECURED);
+pub fn damaged_files_are_reissued_or_reported_without_a_restart(up: &Up) {
     let pids = processes_below(&up.dir());
     // A member's certificate is reissued automatically.
     let leaf = up.member_dir(&up.names()[0]).join("tls/client");
@@ -30,7 +28,7 @@ fn damaged_files_are_reissued_or_reported_without_a_restart() {
         });
     }
     // Only the administrator can restore a CA key.
-    let key = authority_files(&up, "client")[0].with_extension("key");
+    let key = authority_files(up, "client")[0].with_extension("key");
     let stored = read(&key);
     fs::remove_file(&key).unwrap();
     let problem = |status: &ClusterStatus| {
@@ -52,10 +50,9 @@ fn damaged_files_are_reissued_or_reported_without_a_restart() {
     fs::write(&key, stored).unwrap();
     up.wait("recovery", SECONDS(30), |status| problem(status).is_none() && status.is("Ready"));
     assert_eq!(processes_below(&up.dir()), pids, "no member was restarted");
-    expired_certificates_are_renewed_before_members_start(up);
 }
 
-fn expired_certificates_are_renewed_before_members_start(mut up: Up) {
+pub fn expired_certificates_are_renewed_before_members_start(up: &mut Up) {
     up.interrupt();
     for name in up.names() {
         for side in ["peer", "client"] {
@@ -63,7 +60,7 @@ fn expired_certificates_are_renewed_before_members_start(mut up: Up) {
             let past = Timestamp::now() - DAY * 3;
             let request =
                 Request { common_name: name.clone(), names: vec!["127.0.0.1".into(), "localhost".into()] };
-            let old = authority(&up, side).issue(&request, past, DAY).unwrap();
+            let old = authority(up, side).issue(&request, past, DAY).unwrap();
             for (file, text) in [("tls.crt", &*old.certificate), ("tls.key", old.key.reveal())] {
                 fs::remove_file(dir.join(file)).unwrap();
                 fs::write(dir.join(file), text).unwrap();

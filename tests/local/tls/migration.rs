@@ -5,6 +5,7 @@ use quorate_test::{
     SECONDS,
     in_process::runtime,
     load::{connect, connect_with},
+    tag,
     up::{Up, processes_below},
 };
 
@@ -15,7 +16,7 @@ use super::{
 
 quorate_test::test_versions!(
     enable_tls_rotate_cas_and_disable_tls_under_load:
-    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+    #[tag(soak)] V3_5, #[tag(gate, slow)] V3_6, #[tag(soak)] V3_7
 );
 
 fn enable_tls_rotate_cas_and_disable_tls_under_load(minor: Minor) {
@@ -62,6 +63,7 @@ fn listening(up: &Up) -> Vec<String> {
         .collect()
 }
 
+#[tag(soak)]
 #[test]
 fn plaintext_clients_can_be_served_alongside_tls() {
     let minor = Minor::V3_6;

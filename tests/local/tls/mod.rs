@@ -32,6 +32,19 @@ pub const SECURED: &str = "tls: {peer: {mode: Managed}, client: {mode: Managed}}
 const UNSET: &str = "";
 const PLAIN: &str = "tls: {peer: {mode: Disabled}, client: {mode: Disabled}}";
 
+quorate_test::test_versions!(
+    a_new_cluster_has_tls_and_keeps_it:
+    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+);
+
+fn a_new_cluster_has_tls_and_keeps_it(minor: Minor) {
+    let mut up = start(minor, UNSET);
+
+    authentication::untrusted_clients_and_peers_are_rejected(&up);
+    files::damaged_files_are_reissued_or_reported_without_a_restart(&up);
+    files::expired_certificates_are_renewed_before_members_start(&mut up);
+}
+
 fn spec(minor: Minor, tls: &str) -> String {
     let version = binary(minor).version;
     match tls {

@@ -30,7 +30,7 @@ fn settled(_: &World, decision: &Decision) -> bool {
 
 quorate_test::test_versions!(
     certificates_are_renewed_without_a_restart:
-    #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
+    #[tag(soak)] V3_5, #[tag(gate)] V3_6, #[tag(soak)] V3_7
 );
 
 fn certificates_are_renewed_without_a_restart(minor: Minor) {

@@ -167,7 +167,7 @@ fn the_last_member_of_an_upgrade_returns_while_the_cluster_version_is_the_old_on
     assert_eq!(up.names(), members);
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_recovery_uses_the_new_version_once_the_cluster_version_has_moved() {
     let new = FaultyEtcd::new(Minor::V3_7);
@@ -208,7 +208,7 @@ fn a_recovery_uses_the_new_version_once_the_cluster_version_has_moved() {
     assert_eq!(with_client(&up, contents::all), keys);
 }
 
-#[tag(gate, root)]
+#[tag(soak, root)]
 #[test]
 fn a_trial_that_is_skipped_for_lack_of_memory_lifts_no_rejection() {
     const ERROR: &str = "flag provided but not defined";

@@ -22,7 +22,7 @@ fn edit(up: &Up, options: &str, is_applied: bool, text: &str) {
     });
 }
 
-#[tag(gate, alone)]
+#[tag(soak, alone)]
 #[test]
 fn extreme_options_are_rejected_or_can_be_reverted() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

@@ -50,7 +50,7 @@ pub fn generation(up: &Up) -> i64 {
 }
 
 /// Edits the spec under load and waits until it is applied. Prints the disruption and checks its limits.
-pub fn change(up: &Up, description: &str, size: u8, edit: &str) -> Outcome {
+fn change(up: &Up, description: &str, size: u8, edit: &str) -> Outcome {
     let before = up.status();
     let next_generation = generation(up) + 1;
     let load = Load::start(&up.dir(), RATE);
@@ -91,7 +91,7 @@ fn flags(up: &Up, name: &str) -> Vec<String> {
     line.split('\0').map(str::to_owned).collect()
 }
 
-pub fn has_flag(up: &Up, flag: &str) -> usize {
+fn has_flag(up: &Up, flag: &str) -> usize {
     up.names()
         .iter()
         .filter(|name| flags(up, name).iter().any(|arg| arg == flag))
@@ -99,25 +99,35 @@ pub fn has_flag(up: &Up, flag: &str) -> usize {
 }
 
 #[test]
-fn a_flag_rolls_through_all_members_under_load() {
-    let etcd = binary(Minor::V3_6);
-    let version = etcd.version.to_string();
-    let up = start(&[etcd], 3);
-    change(&up, "snapshotCount", 3, &spec(3, &version, "snapshotCount: 5000"));
-    assert_eq!(has_flag(&up, "--snapshot-count=5000"), 3);
-    // Timings that are incompatible with the old ones need two rounds. Only leadership transfers may cause an
-    // election.
+fn options_roll_through_all_members() {
+    let up = start(&[binary(Minor::V3_6)], 3);
+
+    a_flag_rolls_through_all_members_under_load(&up);
+    pausing_halts_an_update(&up);
+    new_timings_cause_no_election(&up);
+}
+
+fn a_flag_rolls_through_all_members_under_load(up: &Up) {
+    let version = up.binary.version.to_string();
+    change(up, "snapshotCount", 3, &spec(3, &version, "snapshotCount: 5000"));
+    assert_eq!(has_flag(up, "--snapshot-count=5000"), 3);
+}
+
+/// Timings that are incompatible with the old ones need two rounds. Only leadership transfers may cause an election.
+fn new_timings_cause_no_election(up: &Up) {
+    let version = up.binary.version.to_string();
     let before = up.status().term.unwrap();
-    let next_generation = generation(&up) + 1;
-    let timing = "snapshotCount: 5000, heartbeatInterval: 400, electionTimeout: 4000";
+    let next_generation = generation(up) + 1;
+    let timing = "snapshotCount: 7000, heartbeatInterval: 400, electionTimeout: 4000";
     up.write_manifest(&spec(3, &version, timing));
     let elapsed = up.wait("the election timeout", CHANGE_TIMEOUT, applied(next_generation, 3));
     let terms = up.status().term.unwrap() - before;
     println!("electionTimeout 1000 → 4000, heartbeatInterval 100 → 400: {elapsed:.1?}, term +{terms}");
     assert!(terms <= 3, "{terms}");
-    assert_eq!(has_flag(&up, "--election-timeout=4000"), 3);
+    assert_eq!(has_flag(up, "--election-timeout=4000"), 3);
 }
 
+#[tag(soak)]
 #[test]
 fn an_unsupported_version_change_restarts_no_member() {
     let dir = tempfile::tempdir().unwrap();
@@ -161,24 +171,25 @@ pub fn fake_etcd(dir: &tempfile::TempDir, version: &str, script: &str) -> Binary
     Binary { path, version: version.parse().unwrap() }
 }
 
-#[test]
-fn pausing_halts_an_update() {
-    let etcd = binary(Minor::V3_6);
-    let version = etcd.version.to_string();
-    let up = start(&[etcd], 3);
-    up.write_manifest(&spec(3, &version, "snapshotCount: 5000"));
-    up.wait("the first member to be updated", CHANGE_TIMEOUT, |status| status.updated_members == 1);
-    let paused = format!("{{size: 3, version: {version}, paused: true, etcd: {{snapshotCount: 5000}}}}");
+fn pausing_halts_an_update(up: &Up) {
+    let version = up.binary.version.to_string();
+    let edited = generation(up) + 1;
+    up.write_manifest(&spec(3, &version, "snapshotCount: 7000"));
+    up.wait("the first member to be updated", CHANGE_TIMEOUT, |status| {
+        status.observed_generation == Some(edited) && status.updated_members == 1
+    });
+    let paused = format!("{{size: 3, version: {version}, paused: true, etcd: {{snapshotCount: 7000}}}}");
     up.write_manifest(&paused);
     up.wait("the pause", CHANGE_TIMEOUT, |status| status.is("Paused"));
-    let changed = has_flag(&up, "--snapshot-count=5000");
+    let changed = has_flag(up, "--snapshot-count=7000");
     assert!(changed < 3, "at least one member is not updated yet");
     std::thread::sleep(Duration::from_secs(8));
-    assert_eq!(has_flag(&up, "--snapshot-count=5000"), changed, "no member is updated while paused");
-    up.write_manifest(&spec(3, &version, "snapshotCount: 5000"));
-    up.wait("the remaining members to be updated", CHANGE_TIMEOUT, applied(4, 3));
+    assert_eq!(has_flag(up, "--snapshot-count=7000"), changed, "no member is updated while paused");
+    up.write_manifest(&spec(3, &version, "snapshotCount: 7000"));
+    up.wait("the remaining members to be updated", CHANGE_TIMEOUT, applied(edited + 2, 3));
 }
 
+#[tag(gate)]
 #[test]
 fn a_rolling_restart_and_the_replacement_of_the_leader_interrupt_no_client() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -202,7 +213,7 @@ fn a_rolling_restart_and_the_replacement_of_the_leader_interrupt_no_client() {
     outcome.assert_drained(4);
 }
 
-#[tag(gate)]
+#[tag(gate, slow)]
 #[test]
 fn from_3_5_to_3_7_and_back_under_load() {
     let binaries = [Minor::V3_5, Minor::V3_6, Minor::V3_7].map(binary);
@@ -275,18 +286,16 @@ fn broken(dir: &tempfile::TempDir, version: &str) -> Binary {
 #[test]
 fn a_binary_that_crashes_affects_one_member_which_returns_by_itself() {
     let dir = tempfile::tempdir().unwrap();
-    let bad = [broken(&dir, "3.6.99"), broken(&dir, "3.7.99")];
-    std::thread::scope(|scope| {
-        for bad in &bad {
-            scope.spawn(|| stops_at_one_member(&binary(Minor::V3_6), bad));
-        }
-    });
+    let up = start(&[binary(Minor::V3_6), broken(&dir, "3.6.99"), broken(&dir, "3.7.99")], 3);
+
+    for bad in &up.others {
+        stops_at_one_member(&up, bad);
+    }
 }
 
-fn stops_at_one_member(good: &Binary, bad: &Binary) {
-    let up = start(&[good.clone(), bad.clone()], 3);
+fn stops_at_one_member(up: &Up, bad: &Binary) {
     let load = Load::start(&up.dir(), RATE);
-    let watch = Watch::begin(&up);
+    let watch = Watch::begin(up);
     up.write_manifest(&spec(3, &bad.version.to_string(), ""));
     let elapsed = up.wait("the upgrade to stop", CHANGE_TIMEOUT, |status| {
         let stopped = status.condition("Progressing");
@@ -302,7 +311,7 @@ fn stops_at_one_member(good: &Binary, bad: &Binary) {
             && applied.message.contains("panic: not today")
     });
 
-    up.write_manifest(&spec(3, &good.version.to_string(), ""));
+    up.write_manifest(&spec(3, &up.binary.version.to_string(), ""));
     let recovered = up.wait("the cluster to recover", CHANGE_TIMEOUT, |status| {
         status.is("Ready") && status.is("SpecApplied")
     });
@@ -316,7 +325,7 @@ fn stops_at_one_member(good: &Binary, bad: &Binary) {
     assert!(lowest.by_status >= 2 && lowest.by_readyz >= 2, "{lowest}");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_member_that_hangs_is_updated_first_and_quorum_is_kept() {
     let etcd = binary(Minor::V3_6);
@@ -340,7 +349,7 @@ fn a_member_that_hangs_is_updated_first_and_quorum_is_kept() {
     assert!(lowest.by_status >= 3 && lowest.by_readyz >= 3, "{lowest}");
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn a_spec_that_changes_during_an_update_converges_to_the_last_edit() {
     let binaries = [binary(Minor::V3_5), binary(Minor::V3_6)];

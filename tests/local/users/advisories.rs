@@ -64,7 +64,7 @@ async fn bypasses(url: &str) -> [bool; 3] {
 
 #[tag(soak, vulnerable_etcd)]
 #[test]
-fn v3_5_behaves_as_the_table_and_inspect_say() {
+fn each_release_behaves_as_the_table_and_inspect_say() {
     for etcd in [vulnerable(), binary(Minor::V3_5), binary(Minor::V3_6), binary(Minor::V3_7)] {
         let cluster = Cluster::start(&etcd, 1, &[]);
         let url = &cluster.members[0].client_url;

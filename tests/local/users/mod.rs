@@ -23,7 +23,8 @@ use quorate_test::{
 };
 
 const LIMIT: Duration = Duration::from_secs(120);
-pub const ACCESS: &str = "{prefix: /billing/, may: ReadWrite}, {from: /shared/a, to: /shared/m, may: Read}";
+const ACCESS: &str = "{prefix: /billing/, may: ReadWrite}, {from: /shared/a, to: /shared/m, may: Read}";
+const READ_ALL: &str = "{prefix: '', may: Read}";
 
 /// Builds an etcdctl command that uses only the files in a user's directory.
 fn etcdctl(up: &Up, dir: &Path, expected: &str) -> Command {
@@ -52,20 +53,44 @@ fn wait(up: &Up, generation: i64, reason: &str) {
 }
 
 quorate_test::test_versions!(
-    a_user_has_its_permissions_until_it_is_deleted:
+    users_have_only_their_access:
     #[tag(soak)] V3_5, V3_6, #[tag(soak)] V3_7
 );
 
-fn a_user_has_its_permissions_until_it_is_deleted(minor: Minor) {
+fn users_have_only_their_access(minor: Minor) {
     let mut up = Up::prepare(&binary(minor), 3);
-    let others = user("audit", "{prefix: '', may: Read}");
+
+    a_user_gets_no_credentials_that_exceed_its_access(&mut up);
+    a_user_has_its_permissions_until_it_is_deleted(&mut up);
+}
+
+/// Creates the cluster, and ends at generation 3.
+fn a_user_gets_no_credentials_that_exceed_its_access(up: &mut Up) {
+    let [billing, audit] = ["billing", "audit"].map(|name| up.dir().join("users").join(name));
+    up.apply("", &user("billing", ACCESS));
+    up.run();
+    wait(up, 1, "NotEnforced");
+    assert!(!billing.exists());
+
+    up.apply("auth: {mode: Disabled}", &user("billing", ACCESS));
+    wait(up, 2, "Disabled");
+    up.wait("the credentials", LIMIT, |_| billing.join("tls.crt").exists());
+
+    // A user keeps the credentials that it has.
+    up.apply("", &(user("billing", ACCESS) + &user("audit", READ_ALL)));
+    wait(up, 3, "NotEnforced");
+    assert!(etcdctl(up, &billing, "put /billing/a 1").output().unwrap().status.success());
+    assert!(!audit.exists());
+}
+
+fn a_user_has_its_permissions_until_it_is_deleted(up: &mut Up) {
+    let others = user("audit", READ_ALL);
     let both = user("billing", ACCESS) + &others;
     up.apply("auth: {mode: Disabled}", &both);
-    up.run();
-    wait(&up, 1, "Disabled");
+    wait(up, 4, "Disabled");
     let load = Load::start(&up.dir(), 50);
     up.apply("auth: {mode: Enabled}", &both);
-    wait(&up, 2, "Enabled");
+    wait(up, 5, "Enabled");
     let [billing, audit] = ["billing", "audit"].map(|name| up.dir().join("users").join(name));
     let may = |up: &Up, dir: &Path, expected: &str| {
         let output = etcdctl(up, dir, expected).output().unwrap();
@@ -83,12 +108,12 @@ fn a_user_has_its_permissions_until_it_is_deleted(minor: Minor) {
         "put /billing0 1",
         "user list",
     ];
-    assert_eq!(tried.map(|words| may(&up, &billing, words)), [true, true, false, false, false, false]);
-    assert_eq!(tried.map(|words| may(&up, &audit, words)), [false, true, false, true, false, false]);
+    assert_eq!(tried.map(|words| may(up, &billing, words)), [true, true, false, false, false, false]);
+    assert_eq!(tried.map(|words| may(up, &audit, words)), [false, true, false, true, false, false]);
     let outcome = load.finish();
     assert_eq!((outcome.rejected, outcome.lost), (0, 0), "{outcome}");
 
-    let mut watch = etcdctl(&up, &billing, "watch /billing/a --rev 1")
+    let mut watch = etcdctl(up, &billing, "watch /billing/a --rev 1")
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
@@ -106,7 +131,7 @@ fn a_user_has_its_permissions_until_it_is_deleted(minor: Minor) {
     });
     up.kill();
     up.run();
-    wait(&up, 3, "NameTaken");
+    wait(up, 6, "NameTaken");
     runtime().block_on(async {
         let mut root = connect_with(&endpoints(&up.dir())[0], &up.dir().join("tls")).await.unwrap();
         root.put("/billing/a", "later", None).await.unwrap();
@@ -118,17 +143,17 @@ fn a_user_has_its_permissions_until_it_is_deleted(minor: Minor) {
     assert_eq!(events.map(Result::unwrap).collect::<Vec<_>>(), ["/billing/a", "1"]);
     assert!(!billing.exists() && !up.dir().join("users/peoples").exists());
     up.apply("auth: {mode: Disabled}", &others);
-    wait(&up, 4, "Disabled");
-    assert!(may(&up, &audit, "user get peoples"));
+    wait(up, 7, "Disabled");
+    assert!(may(up, &audit, "user get peoples"));
     assert_eq!(load.finish().lost, 0);
 }
 
 quorate_test::test_versions!(
     without_tls_users_have_passwords_and_the_cluster_is_still_managed:
-    #[tag(soak)] V3_5, #[tag(soak)] V3_7
+    #[tag(soak)] V3_5, #[tag(soak)] V3_6, #[tag(soak)] V3_7
 );
 
-pub fn without_tls_users_have_passwords_and_the_cluster_is_still_managed(minor: Minor) {
+fn without_tls_users_have_passwords_and_the_cluster_is_still_managed(minor: Minor) {
     let mut up = Up::prepare(&binary(minor), 3);
     let apply = |up: &Up, mode| {
         up.apply(
@@ -154,26 +179,7 @@ pub fn without_tls_users_have_passwords_and_the_cluster_is_still_managed(minor: 
     }
 }
 
-#[test]
-fn a_user_gets_no_credentials_that_exceed_its_access() {
-    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    let [billing, audit] = ["billing", "audit"].map(|name| up.dir().join("users").join(name));
-    up.apply("", &user("billing", ACCESS));
-    up.run();
-    wait(&up, 1, "NotEnforced");
-    assert!(!billing.exists());
-
-    up.apply("auth: {mode: Disabled}", &user("billing", ACCESS));
-    wait(&up, 2, "Disabled");
-    up.wait("the credentials", LIMIT, |_| billing.join("tls.crt").exists());
-
-    // A user keeps the credentials that it has.
-    up.apply("", &(user("billing", ACCESS) + &user("audit", ACCESS)));
-    wait(&up, 3, "NotEnforced");
-    assert!(etcdctl(&up, &billing, "put /billing/a 1").output().unwrap().status.success());
-    assert!(!audit.exists());
-}
-
+#[tag(soak)]
 #[test]
 fn a_recreated_user_has_a_new_password_that_a_restore_keeps() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -228,7 +234,7 @@ fn bad_users_are_refused_with_the_cause() {
     }
 }
 
-#[tag(gate)]
+#[tag(soak)]
 #[test]
 fn an_operator_that_crashes_after_each_step_converges_and_then_writes_nothing() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
@@ -267,8 +273,3 @@ fn an_operator_that_crashes_after_each_step_converges_and_then_writes_nothing() 
         assert_eq!(indices[5], indices[9], "{indices:?}");
     });
 }
-
-quorate_test::test_versions!(
-    without_tls_users_have_passwords_and_the_cluster_is_still_managed:
-    #[tag(gate)] V3_6
-);

@@ -33,7 +33,7 @@ fn a_new_cluster_takes_the_newest_release_of_the_default_line() {
     assert!(!up.log().contains("upgrade to"), "{}", up.log());
 }
 
-#[tag(soak, former_etcd)]
+#[tag(soak)]
 #[test]
 fn removing_the_version_reverts_an_upgrade_that_has_not_reached_every_member() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

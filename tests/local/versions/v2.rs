@@ -19,7 +19,7 @@ use quorate_test::{
 
 use crate::bad_input::wait_for;
 
-pub fn put_v2_key(client_url: &str) {
+fn put_v2_key(client_url: &str) {
     let mut stream = TcpStream::connect(client_url.trim_start_matches("http://")).unwrap();
     stream
         .write_all(b"PUT /v2/keys/old?value=1 HTTP/1.0\r\nContent-Length: 0\r\n\r\n")

@@ -1,4 +1,4 @@
-//! Password logins under TLS in local mode and on hosts, tested through etcd's JSON gateway.
+//! Password logins under TLS, tested through etcd's JSON gateway.
 
 use std::{fs, path::PathBuf, time::Duration};
 
@@ -37,6 +37,7 @@ pub fn addresses(dir: PathBuf) -> impl Fn() -> Vec<String> + Send + 'static {
     }
 }
 
+#[tag(gate)]
 #[test]
 fn a_client_that_has_not_logged_in_gets_no_access_not_even_during_an_upgrade() {
     let mut up = Up::prepare(&binary(Minor::V3_5), 3);
