@@ -7,7 +7,7 @@ use quorate_plan::Sides;
 use rustls::{
     ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier,
     client::Resumption,
-    crypto::ring::sign::any_supported_type,
+    crypto::{CryptoProvider, ring::sign::any_supported_type},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
     sign::{CertifiedKey, SingleCertAndKey},
 };
@@ -159,9 +159,18 @@ fn certified_key(chain: &str, key: &SecretKey) -> Result<CertifiedKey, Credentia
     Ok(CertifiedKey::new(parsed, signer))
 }
 
+/// Returns the cryptography of all of Quorate's TLS connections.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but unlike aws-lc it needs only a C compiler"
+)]
+pub fn crypto_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 /// Returns a configuration builder for TLS 1.2 and 1.3 with the `ring` provider.
 pub fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, CredentialsError> {
-    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| CredentialsError::Unusable(error.to_string()))
 }

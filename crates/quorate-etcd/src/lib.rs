@@ -40,7 +40,7 @@ pub use class::{Class, RawError, classify};
 pub use client::{Endpoint, MemberClient, Observer};
 pub use connection::{connector, handshake_alert, secured};
 pub use credentials::{Credentials, CredentialsError, config as tls_config};
-pub use credentials::{builder as tls_builder, speaking_h2};
+pub use credentials::{builder as tls_builder, crypto_provider, speaking_h2};
 pub use failure::Failure;
 pub use history::{Change, History, HistoryError, WatchEvent};
 pub use identity::{Identity, IdentityError, OperatorCredentials, OperatorIdentity};

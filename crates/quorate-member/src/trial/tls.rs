@@ -10,13 +10,14 @@ use std::{
 };
 
 use jiff::Timestamp;
+use quorate_etcd::crypto_provider;
 use quorate_pki::{Ca, Certificate, Issued, PkiError, Request, SecretKey};
 use quorate_plan::Side;
 use rustls::{
     ALL_VERSIONS, ClientConfig, DigitallySignedStruct, SignatureAlgorithm, SignatureScheme,
     SupportedProtocolVersion,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::ring::{default_provider, sign::any_supported_type},
+    crypto::ring::sign::any_supported_type,
     pki_types::{
         CertificateDer, PrivateKeyDer, ServerName, UnixTime,
         pem::{self, PemObject},
@@ -145,7 +146,7 @@ fn client_config(
 ) -> Result<Arc<ClientConfig>, TlsError> {
     let certificate = CertificateDer::from_pem_slice(issued.certificate.as_bytes())?;
     let key = PrivateKeyDer::from_pem_slice(issued.key.reveal().as_bytes())?;
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_protocol_versions(versions)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(AnyServer))
@@ -189,6 +190,6 @@ impl ServerCertVerifier for AnyServer {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        default_provider().signature_verification_algorithms.supported_schemes()
+        crypto_provider().signature_verification_algorithms.supported_schemes()
     }
 }

@@ -72,7 +72,7 @@ impl AgentCa {
     }
 
     fn build_server_config(&self) -> std::result::Result<ServerConfig, Box<dyn Error>> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(quorate_etcd::crypto_provider());
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.authority.certificate().as_bytes())?)?;
         let clients =

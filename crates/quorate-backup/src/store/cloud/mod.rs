@@ -73,7 +73,7 @@ impl Cloud {
         connector: &Connector,
     ) -> Result<Arc<dyn Bucket>, SettingsError> {
         // reqwest panics without a process-wide provider. An error means that there already is one.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = quorate_etcd::crypto_provider().install_default();
 
         if bucket.is_empty() {
             return Err(invalid("the bucket or container name", "is missing"));

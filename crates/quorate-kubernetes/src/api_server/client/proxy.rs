@@ -83,7 +83,7 @@ fn proxy_from_env(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Op
 
     let host = server.host()?.trim_matches(['[', ']']);
     let no_proxy = read("NO_PROXY").unwrap_or_default();
-    let matcher = Matcher::builder().all("http://any").no(no_proxy).build();
+    let matcher = Matcher::builder().all("http://any").no(no_proxy).build_lossy();
     if is_loopback(host) || matcher.intercept(server).is_none() {
         return None;
     }
@@ -106,7 +106,10 @@ pub(super) fn connector(config: &Config) -> Result<Connector, ConnectError> {
     let Some(url) = &config.proxy_url else {
         return Ok(plaintext(tcp));
     };
-    let proxy = Matcher::builder().all(url.to_string()).build().intercept(&config.cluster_url);
+    let proxy = Matcher::builder()
+        .all(url.to_string())
+        .build_lossy()
+        .intercept(&config.cluster_url);
     let proxy = proxy.ok_or(ConnectError::Proxy)?;
     let address = proxy.uri().clone();
 
