@@ -30,6 +30,7 @@ mod maintenance;
 mod members;
 mod migration;
 mod monitoring;
+mod nested_json;
 mod nodes;
 mod operator_faults;
 mod permissions;

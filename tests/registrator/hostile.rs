@@ -7,8 +7,13 @@ use quorate_registrator::{
     rules::{Host, Rules},
     tracked_containers::{KeyMapping, TrackedContainers},
 };
+use quorate_test::{
+    nested_json::{RAW_VALUE_KEY, raw_value_chain},
+    registrator::engine::Run,
+    tag,
+};
 
-use crate::address;
+use crate::{address, lifecycle::Fixture};
 
 fn frame(outputs: Vec<Output>) -> KeyMapping {
     let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
@@ -88,6 +93,19 @@ fn a_duplicate_key_is_reported_and_the_oldest_container_keeps_it() {
     assert_eq!(known.desired_keys().entries.values().next().unwrap().service.as_ref(), "aaaaaaaaaaaa same");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_label_with_nested_json_is_only_text() {
+    let nested = |name, port| Run::new(name, port).label(RAW_VALUE_KEY, &raw_value_chain());
+    let mut fixture = Fixture::new().await;
+
+    fixture.engine.put(&nested("listed", 8080));
+    fixture.start(&[]).await;
+    fixture.expect(&["listed"]).await;
+
+    fixture.engine.run(&nested("started", 8081));
+    fixture.expect(&["listed", "started"]).await;
+}
+
 #[test]
 fn digests_are_stable() {
     // Keys and the lease ID are derived from digests. A different digest would orphan the keys that an
@@ -134,6 +152,7 @@ fn hostile_key() -> impl Strategy<Value = String> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
+    #[tag(seeded)]
     #[test]
     fn no_label_escapes_the_prefix(
         labels in proptest::collection::btree_map(hostile_key(), hostile_text(), 0..6),
@@ -168,6 +187,7 @@ proptest! {
         prop_assert!(!desired.entries.is_empty() || !news.refused.is_empty() || !news.ignored.is_empty());
     }
 
+    #[tag(seeded)]
     #[test]
     fn an_invalid_key_is_reported_in_one_short_line(name in hostile_text(), id in hostile_text()) {
         if let Err(error) = Prefix::new("/registrator", true).key(&name, &id) {

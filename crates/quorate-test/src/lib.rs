@@ -37,6 +37,7 @@ pub mod kubectl;
 pub mod kubernetes;
 pub mod leader;
 pub mod load;
+pub mod nested_json;
 pub mod old;
 pub mod output;
 pub mod pages;

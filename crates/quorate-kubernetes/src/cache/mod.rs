@@ -1,6 +1,7 @@
 //! In-memory caches of the watched objects, so that a reconcile pass never has to list them.
 
 pub(crate) mod cached;
+pub(crate) mod guarded;
 pub(crate) mod managed_fields;
 pub(crate) mod partial_types;
 pub(crate) mod pod_progress;

@@ -10,7 +10,6 @@ use k8s_openapi::{
 };
 use kube::{
     Api, Client, Resource,
-    core::DeserializeGuard,
     runtime::{WatchStreamExt, watcher},
 };
 use quorate_api::{EtcdCluster, EtcdMember};
@@ -21,6 +20,7 @@ use tracing::{debug, warn};
 
 use super::{
     cached::{ClusterView, MemberEntry, MemberView, ObjectView, PodView, PvcView},
+    guarded::Guarded,
     store::{Identity, Store, View},
 };
 use crate::labels;
@@ -127,11 +127,11 @@ pub(crate) fn start(
     }
 }
 
-fn member_entry(object: DeserializeGuard<EtcdMember>) -> MemberEntry {
+fn member_entry(object: Guarded<EtcdMember>) -> MemberEntry {
     MemberEntry::new(object.0)
 }
 
-fn cluster_view(object: DeserializeGuard<EtcdCluster>) -> ClusterView {
+fn cluster_view(object: Guarded<EtcdCluster>) -> ClusterView {
     ClusterView::new(object.0)
 }
 

@@ -5,8 +5,8 @@
 //! each reply.
 
 use bollard::models::{ContainerSummaryStateEnum, HealthStatusEnum};
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json, value::RawValue};
+use serde::{Deserialize, Deserializer, de::DeserializeOwned};
+use serde_json::{Value, json};
 
 /// The prefix of the bridge options that set the gateway mode. `ipv4` or `ipv6` follows.
 pub(super) const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_";
@@ -22,12 +22,15 @@ pub(super) fn version(reply: &[u8]) -> serde_json::Result<Value> {
 
 /// Normalizes the reply to `/containers/json`. The list may be long, so only one entry is parsed at a time.
 pub(super) fn list(reply: &[u8]) -> serde_json::Result<Value> {
-    let entries: Vec<&RawValue> = serde_json::from_slice(reply)?;
-    entries.into_iter().map(list_entry).collect()
+    #[derive(Deserialize)]
+    struct Entry(#[serde(deserialize_with = "list_entry")] Value);
+
+    let entries: Vec<Entry> = serde_json::from_slice(reply)?;
+    Ok(entries.into_iter().map(|entry| entry.0).collect())
 }
 
-fn list_entry(entry: &RawValue) -> serde_json::Result<Value> {
-    let entry: Value = serde_json::from_str(entry.get())?;
+fn list_entry<'de, D: Deserializer<'de>>(entry: D) -> Result<Value, D::Error> {
+    let entry = Value::deserialize(entry)?;
     Ok(json!({
         "Id": entry.get("Id"),
         "Names": entry.get("Names"),

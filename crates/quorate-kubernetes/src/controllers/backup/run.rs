@@ -7,7 +7,7 @@ use futures::{
     FutureExt,
     future::{join_all, join3, pending},
 };
-use kube::{Client, core::DeserializeGuard};
+use kube::Client;
 use parking_lot::Mutex;
 use quorate_api::EtcdBackup;
 use tokio::{
@@ -23,6 +23,7 @@ use super::{
 use crate::{
     cache::{
         cached::BackupView,
+        guarded::Guarded,
         store::{Identity, Key},
         watch::{Change, follow, scopes},
     },
@@ -98,7 +99,7 @@ pub(crate) async fn run(
         let recorders = watch_pods(RECORDS, &caches.recorders);
         let workers = watch_pods(BACKUP_OF, &caches.workers);
 
-        let view = |object: DeserializeGuard<EtcdBackup>| BackupView::from_parsed(object.0);
+        let view = |object: Guarded<EtcdBackup>| BackupView::from_parsed(object.0);
         let notify = move |change: Change<BackupView>| {
             on_change(BACKUPS, matches!(change, Change::Listed(_)), change.identities());
         };
