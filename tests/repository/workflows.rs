@@ -70,6 +70,19 @@ fn a_runner_gets_the_oldest_rust_and_trusts_the_checkout() {
 }
 
 #[test]
+fn an_advisory_fails_its_workflow() {
+    let checkout = Checkout::new(&["scripts/ci/run-step"]);
+    checkout.stub("cargo-deny", r#"echo "$*"; exit 1"#);
+    checkout.write("scripts/install-tool", r#"echo "$1""#);
+    let output = checkout.run(
+        r#"set +e
+        scripts/ci/run-step advisories
+        echo "exit $?""#,
+    );
+    assert_eq!(output, "--locked --workspace check advisories, exit 1");
+}
+
+#[test]
 fn ci_returns_all_files_but_system_images_even_after_a_failure() {
     let checkout = Checkout::new(&["scripts/ci/run-step"]);
     checkout.stub("sudo", r#"[ "$1" != --preserve-env ] || shift; "$@""#);
