@@ -159,6 +159,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use proptest::{collection, prelude::*};
+    use quorate_test_tag::tag;
 
     use super::*;
 
@@ -185,6 +186,7 @@ mod tests {
     }
 
     proptest! {
+        #[tag(seeded)]
         #[test]
         fn the_differences_do_not_depend_on_the_pages(before in state(), after in state(), sizes in (1..6_usize, 1..6_usize)) {
             let (mut old, mut new) = (paged(&before, sizes.0, 1), paged(&after, sizes.1, 2));

@@ -140,6 +140,7 @@ fn common_bits(left: &[u8], right: &[u8]) -> usize {
 mod tests {
     use proptest::prelude::*;
     use quorate_etcd::Entry;
+    use quorate_test_tag::tag;
 
     use super::*;
 
@@ -177,6 +178,7 @@ mod tests {
     }
 
     proptest! {
+        #[tag(seeded)]
         #[test]
         fn every_key_is_read_once(
             keys in prop::collection::btree_set(prop::collection::vec(prop::sample::select(&[0, 1, 128, 254, 255_u8]), 1..6), 0..400),

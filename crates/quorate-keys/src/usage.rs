@@ -127,6 +127,7 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use proptest::{collection, prelude::*};
+    use quorate_test_tag::tag;
 
     use super::*;
 
@@ -158,6 +159,7 @@ mod tests {
     }
 
     proptest! {
+        #[tag(seeded)]
         #[test]
         fn forgetting_prefixes_does_not_change_the_ranking(
             keys in collection::btree_map(key(), 0..50_usize, 0..60),

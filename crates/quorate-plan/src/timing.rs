@@ -87,6 +87,7 @@ pub fn joining<'a>(present: impl Iterator<Item = &'a EtcdOptions>, desired: &Etc
 #[cfg(test)]
 mod tests {
     use proptest::{collection::vec, prelude::*, sample::Index};
+    use quorate_test_tag::tag;
 
     use super::*;
 
@@ -205,6 +206,7 @@ mod tests {
     }
 
     proptest! {
+        #[tag(seeded)]
         #[test]
         fn timing_stays_compatible_and_the_update_finishes(first in times(), events in vec(event(), 0..60)) {
             let mut members = vec![first.clone(); 3];

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use proptest::{option, prelude::*};
+use quorate_test_tag::tag;
 
 use super::{builder::*, trust::*};
 use crate::{
@@ -199,6 +200,7 @@ fn healthy(world: &World, listed: &MemberListEntry) -> bool {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 4000, failure_persistence: None, ..ProptestConfig::default() })]
 
+    #[tag(seeded)]
     #[test]
     fn any_world_gets_a_safe_answer(world in arb_world()) {
         let decision = decide(&world, second(NOW));

@@ -5,6 +5,7 @@ use quorate_plan::{
     configuration,
     status::{self, ConditionType},
 };
+use quorate_test_tag::tag;
 
 use crate::{
     in_place::Setting,
@@ -12,7 +13,7 @@ use crate::{
     model::{Model, SimMember, State, at, bad_options, good_options, is_bad},
     pods,
     run::with_faults,
-    waits::some_seeds,
+    seeds::{self, run_seeds},
 };
 
 pub const REACHES_NO_MEMBER: &str = "a rejected edit reaches no member";
@@ -252,14 +253,16 @@ fn with_edit_as_fix(model: &mut Model) -> Result<(), Violation> {
     run_until(model, |model, _| invariants::converged(model).is_ok())
 }
 
+#[tag(seeded)]
 #[test]
 fn a_cluster_is_repaired_and_changed_while_a_bad_edit_stands() {
-    some_seeds("a_cluster_is_repaired", crate::number("QUORATE_SIM_SEEDS").unwrap_or(60), with_bad_edit);
+    run_seeds("a_cluster_is_repaired", seeds::with_regressions(60), with_bad_edit);
 }
 
+#[tag(seeded)]
 #[test]
 fn an_edit_repairs_members_without_a_quorum() {
-    some_seeds("an_edit_repairs", 40, with_edit_as_fix);
+    run_seeds("an_edit_repairs", seeds::range(40), with_edit_as_fix);
 }
 
 #[test]

@@ -60,6 +60,7 @@ mod restore;
 mod rng;
 mod run;
 mod security;
+mod seeds;
 mod snapshots;
 mod status_checks;
 mod sweep;
@@ -69,52 +70,32 @@ mod waits;
 
 use std::{
     env,
-    hash::{BuildHasher, RandomState},
-    ops::Range,
     sync::{
         Mutex,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicUsize, Ordering},
     },
     thread,
-    time::Instant,
 };
 
 use coverage::Coverage;
 use mutations::{Mutation, TABLE};
+use quorate_test_tag::tag;
 
-/// The number of seeds in a short run. The gate runs 1,500, and every modeled event occurs
-/// within the first 1,000.
-const SEEDS: u64 = 200;
 /// The number of seeds within which a mutation must be caught.
 const MUTANT_SEEDS: u64 = 3_000;
 
-fn number(variable: &str) -> Option<u64> {
-    env::var(variable)
-        .ok()
-        .map(|text| text.parse().unwrap_or_else(|_| panic!("{variable}={text} is not a number")))
-}
-
-/// Returns the first of a range of seeds that no earlier run is likely to have used.
-fn new_seed() -> u64 {
-    RandomState::new().hash_one(0_u8) % 1_000_000_000
-}
-
 /// Runs the seeds on all cores, and stops soon after the first failure.
-fn all(seeds: Range<u64>, mutation: Option<(Mutation, &str)>) -> Result<Coverage, Box<run::Failure>> {
-    let next = AtomicU64::new(seeds.start);
+fn all(seeds: &[u64], mutation: Option<(Mutation, &str)>) -> Result<Coverage, Box<run::Failure>> {
+    let next = AtomicUsize::new(0);
     let found = Mutex::new((Coverage::default(), None));
     let worker = || {
         let mut cover = Coverage::default();
         let mut failure = None;
-        loop {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= seeds.end {
-                break;
-            }
+        while let Some(&seed) = seeds.get(next.fetch_add(1, Ordering::Relaxed)) {
             match run::seed(seed, mutation, false) {
                 Ok(one) => cover.merge(&one),
                 Err(one) => {
-                    next.store(seeds.end, Ordering::Relaxed);
+                    next.store(seeds.len(), Ordering::Relaxed);
                     failure = Some(one);
                     break;
                 }
@@ -135,59 +116,42 @@ fn all(seeds: Range<u64>, mutation: Option<(Mutation, &str)>) -> Result<Coverage
     failure.map_or(Ok(cover), Err)
 }
 
-#[test]
-fn the_invariants_hold_for_every_seed() {
-    if let Some(seed) = number("QUORATE_SIM_SEED") {
-        if let Err(failure) = run::seed(seed, None, true) {
-            panic!("{}", failure.report());
-        }
-        return;
-    }
-    let seeds = number("QUORATE_SIM_SEEDS").unwrap_or(SEEDS);
-    let start = Instant::now();
-    let cover = all(0..seeds, None).unwrap_or_else(|failure| panic!("{}", failure.report()));
-    let seconds = start.elapsed().as_secs_f64();
-    let rate = seeds as f64 / seconds;
-    let (steps, passes, longest) = (cover.steps, cover.passes, cover.longest / 1000);
-    println!(
-        "simulator: {seeds} seeds, {passes} passes, {steps} steps in {seconds:.1} s ({rate:.0} seeds/s); at \
-         rest {longest} s after the last fault at the latest"
-    );
-    println!("simulator: {cover}");
-    let missing = cover.missing();
-    assert!(seeds < 1000 || missing.is_empty(), "never happened: {missing:?}");
+fn fail(failure: &run::Failure) -> ! {
+    panic!("{} the_invariants_hold_in_every", failure.report())
 }
 
-mod long {
-    mod simulation {
-        #[test]
-        fn every_mutation_is_caught() {
-            crate::catch_every_mutation();
-        }
-
-        #[test]
-        fn the_invariants_hold_for_new_seeds() {
-            let first = crate::new_seed();
-            let count = crate::number("QUORATE_SIM_SEEDS").unwrap_or(crate::SEEDS);
-
-            if let Err(failure) = crate::all(first..first + count, None) {
-                panic!("{}", failure.report());
-            }
-        }
-
-        #[test]
-        fn no_operation_makes_a_lasting_fault_worse() {
-            crate::sweep::run_all();
-        }
+fn assert_invariants_hold(seeds: impl Iterator<Item = u64>) -> Coverage {
+    if let Some(seed) = seeds::replayed() {
+        return run::seed(seed, None, true).unwrap_or_else(|failure| fail(&failure));
     }
+
+    let cover = all(&Vec::from_iter(seeds), None).unwrap_or_else(|failure| fail(&failure));
+    let Coverage { passes, steps, longest, .. } = &cover;
+    println!(
+        "simulator: {passes} passes, {steps} steps; idle at most {} s after the last fault",
+        longest / 1000
+    );
+    println!("simulator: {cover}");
+    cover
+}
+
+#[test]
+fn the_invariants_hold_for_the_first_seeds_and_the_regressions() {
+    assert_invariants_hold(seeds::with_regressions(200));
+}
+
+#[tag(gate, seeded)]
+#[test]
+fn the_invariants_hold_in_every_modeled_situation() {
+    let missing = assert_invariants_hold(seeds::range(1000)).missing();
+    assert!(missing.is_empty() || !seeds::are_default(), "never happened: {missing:?}");
 }
 
 /// Every broken rule must violate an invariant, or the simulator proves nothing about that rule. Most
 /// mutations show in only a few seeds, so the seed that last caught each is tried first.
-fn catch_every_mutation() {
-    if number("QUORATE_SIM_SEED").is_some() {
-        return;
-    }
+#[tag(gate)]
+#[test]
+fn every_mutation_is_caught() {
     let mut wrong = Vec::new();
     let only = env::var("QUORATE_SIM_MUTATION").ok();
     let chosen = |name: &Mutation| only.as_ref().is_none_or(|only| *only == format!("{name:?}"));
@@ -198,7 +162,7 @@ fn catch_every_mutation() {
             println!("{description} {known}");
             continue;
         }
-        match all(0..MUTANT_SEEDS, broken) {
+        match all(&Vec::from_iter(0..MUTANT_SEEDS), broken) {
             Ok(_) => wrong.push(format!("{mutation:?} never breaks \"{invariant}\"")),
             Err(failure) => {
                 println!("{description} {} instead of {known}: update mutations.rs", failure.seed)

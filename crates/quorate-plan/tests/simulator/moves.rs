@@ -4,12 +4,14 @@
 use std::collections::BTreeSet;
 
 use quorate_plan::{Member, MemberListEntry, Membership, Sides, World, divergence::Outcome, hosts};
+use quorate_test_tag::tag;
 
 use crate::{
     invariants::{self, Violation, require},
     model::{Model, good_options},
     run,
-    waits::{WAITS_TERMINATE, assert_covered, seeds, stall},
+    seeds::{self, assert_covered, run_seeds},
+    waits::{WAITS_TERMINATE, stall},
 };
 
 pub const KEEPS_VOTERS: &str = "a planned move keeps its voters";
@@ -163,9 +165,10 @@ fn finish(model: &mut Model) -> Result<(), Violation> {
     Err(Violation::new(WAITS_TERMINATE, "the moves do not finish although there is room"))
 }
 
+#[tag(seeded)]
 #[test]
 fn a_move_removes_first_only_to_make_room() {
-    let cover = seeds("a_move_removes", |model| {
+    let cover = run_seeds("a_move_removes", seeds::with_regressions(100), |model| {
         form(model)?;
         run::with_faults(model, None, request_move)?;
         finish(model)
@@ -181,9 +184,10 @@ fn a_move_removes_first_only_to_make_room() {
     assert_covered(&cover, &events);
 }
 
+#[tag(seeded)]
 #[test]
 fn a_successor_that_cannot_start_costs_nothing() {
-    let cover = seeds("a_successor_that", |model| {
+    let cover = run_seeds("a_successor_that", seeds::with_regressions(100), |model| {
         form(model)?;
         let before = voters(model);
         model.storage += 1;

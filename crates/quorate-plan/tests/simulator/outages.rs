@@ -9,6 +9,7 @@ use quorate_plan::{
     ClusterSize, Decision, EtcdOptions, EtcdVersion, PlatformKind, Policy, Side, Sides, certificates::Source,
     quorum,
 };
+use quorate_test_tag::tag;
 
 use crate::{
     availability::{DEADLINE, SERVED_IN_TIME},
@@ -18,7 +19,7 @@ use crate::{
     model::{Model, SimMember, bad_options, version},
     mutations::Mutation,
     restore,
-    waits::{assert_covered, seeds, some_seeds},
+    seeds::{self, assert_covered, run_seeds},
 };
 
 pub const CONVERGES: &str = "a spec that can run is applied";
@@ -330,15 +331,19 @@ pub fn with_lasting_changes(model: &mut Model, mutation: Option<Mutation>) -> Re
     run.converge()
 }
 
+#[tag(seeded)]
 #[test]
 fn a_correct_spec_ends_every_outage() {
-    let cover = seeds("a_correct_spec_ends", |model| with_lasting_changes(model, None));
+    let cover = run_seeds("a_correct_spec_ends", seeds::with_regressions(100), |model| {
+        with_lasting_changes(model, None)
+    });
     assert_covered(&cover, &["end: an outage is ended"]);
 }
 
+#[tag(seeded)]
 #[test]
 fn a_correct_spec_completes_every_restore_and_recovery() {
-    seeds("a_correct_spec_completes", |model| {
+    run_seeds("a_correct_spec_completes", seeds::with_regressions(100), |model| {
         let mut run = Run::on_kubernetes(model)?;
         for _ in 0..run.model.rng.between(1, 4) {
             run.change_and_wait()?;
@@ -359,9 +364,10 @@ fn a_correct_spec_completes_every_restore_and_recovery() {
     });
 }
 
+#[tag(seeded)]
 #[test]
 fn a_recovery_whose_first_member_is_recreated_keeps_the_tls_mode() {
-    some_seeds("a_recovery_whose", DIRECTED_SEEDS, |model| {
+    run_seeds("a_recovery_whose", seeds::range(DIRECTED_SEEDS), |model| {
         let source = [Source::Managed, Source::None][model.rng.below(2)];
         model.desired.tls = Sides::each(|_| source);
         let mut run = Run::on_kubernetes(model)?;
@@ -384,9 +390,10 @@ fn issuers(model: &Model) -> [Option<String>; 2] {
     Side::ALL.map(|side| model.certificates.get(side).issuer.as_ref().map(ToString::to_string))
 }
 
+#[tag(seeded)]
 #[test]
 fn the_first_member_gets_the_spec_whatever_was_rejected_before() {
-    some_seeds("the_first_member", DIRECTED_SEEDS, |model| {
+    run_seeds("the_first_member", seeds::range(DIRECTED_SEEDS), |model| {
         let mut run = Run::on_kubernetes(model)?;
         run.unset_tls();
         run.model.set_pod_defect(NEW, Some(PodDefect::NoNodes));
@@ -403,9 +410,10 @@ fn the_first_member_gets_the_spec_whatever_was_rejected_before() {
     });
 }
 
+#[tag(seeded)]
 #[test]
 fn an_adoption_opens_no_plaintext_port() {
-    let cover = some_seeds("an_adoption_opens", DIRECTED_SEEDS, |model| {
+    let cover = run_seeds("an_adoption_opens", seeds::range(DIRECTED_SEEDS), |model| {
         let mut run = Run::on_kubernetes(model)?;
         let issuers = issuers(run.model);
         if run.model.rng.per_mille(500) {
@@ -420,9 +428,10 @@ fn an_adoption_opens_no_plaintext_port() {
     assert_covered(&cover, &["adopt"]);
 }
 
+#[tag(seeded)]
 #[test]
 fn an_adoption_resumes_a_switch_to_tls() {
-    some_seeds("an_adoption_resumes", DIRECTED_SEEDS, |model| {
+    run_seeds("an_adoption_resumes", seeds::range(DIRECTED_SEEDS), |model| {
         model.desired.tls = Sides::default();
         let mut run = Run::on_kubernetes(model)?;
         run.model.desired.tls = Sides::each(|_| Source::Managed);
@@ -434,9 +443,10 @@ fn an_adoption_resumes_a_switch_to_tls() {
     });
 }
 
+#[tag(seeded)]
 #[test]
 fn a_revert_is_applied_although_every_pod_is_unready() {
-    some_seeds("a_revert_is_applied", DIRECTED_SEEDS, |model| {
+    run_seeds("a_revert_is_applied", seeds::range(DIRECTED_SEEDS), |model| {
         let mut run = Run::on_kubernetes(model)?;
         run.edit_template(NEW);
         run.converge()?;
@@ -451,9 +461,10 @@ fn a_revert_is_applied_although_every_pod_is_unready() {
     });
 }
 
+#[tag(seeded)]
 #[test]
 fn a_sidecar_that_never_gets_ready_reaches_one_member() {
-    some_seeds("a_sidecar_that", DIRECTED_SEEDS, |model| {
+    run_seeds("a_sidecar_that", seeds::range(DIRECTED_SEEDS), |model| {
         let mut run = Run::on_kubernetes(model)?;
         run.model.set_pod_defect(NEW, Some(PodDefect::Sidecar(0)));
         run.edit_template(NEW);
@@ -482,9 +493,10 @@ fn select_pool_early(model: &mut Model) -> Result<Run<'_>, Violation> {
     Ok(run)
 }
 
+#[tag(seeded)]
 #[test]
 fn members_follow_the_spec_when_their_node_pool_is_removed() {
-    some_seeds("their_node_pool", DIRECTED_SEEDS, |model| {
+    run_seeds("their_node_pool", seeds::range(DIRECTED_SEEDS), |model| {
         let mut run = select_pool_early(model)?;
         if run.model.rng.per_mille(300) {
             let delay = run.model.rng.between(MINUTE, SLOWEST_NODE);
@@ -496,9 +508,10 @@ fn members_follow_the_spec_when_their_node_pool_is_removed() {
     });
 }
 
+#[tag(seeded)]
 #[test]
 fn members_without_a_node_get_one_that_takes_longer_than_their_first_attempt() {
-    some_seeds("members_without_a_node", DIRECTED_SEEDS, |model| {
+    run_seeds("members_without_a_node", seeds::range(DIRECTED_SEEDS), |model| {
         let mut run = select_pool_early(model)?;
         let delay = run.model.rng.between(65_000, 100_000);
         run.model.set_pod_defect(NEW, Some(PodDefect::SlowNodes(delay)));
@@ -509,9 +522,10 @@ fn members_without_a_node_get_one_that_takes_longer_than_their_first_attempt() {
     });
 }
 
+#[tag(seeded)]
 #[test]
 fn a_reservation_from_an_earlier_edit_does_not_hold_up_a_repair() {
-    some_seeds("a_reservation_from", DIRECTED_SEEDS, |model| {
+    run_seeds("a_reservation_from", seeds::range(DIRECTED_SEEDS), |model| {
         model.configurations.trials_run_etcd = true;
         let mut run = Run::on_kubernetes(model)?;
         let size = run.model.members.len();
@@ -526,9 +540,10 @@ fn a_reservation_from_an_earlier_edit_does_not_hold_up_a_repair() {
     });
 }
 
+#[tag(seeded)]
 #[test]
 fn a_repair_gets_the_spec_when_new_members_fail_without_it() {
-    some_seeds("a_repair_gets", DIRECTED_SEEDS, |model| {
+    run_seeds("a_repair_gets", seeds::range(DIRECTED_SEEDS), |model| {
         model.configurations.trials_run_etcd = false;
         let mut run = Run::on_any_platform(model)?;
         run.model.break_options(options(1));
@@ -543,9 +558,10 @@ fn a_repair_gets_the_spec_when_new_members_fail_without_it() {
     });
 }
 
+#[tag(seeded)]
 #[test]
 fn an_evicted_member_does_not_wait_for_a_backoff() {
-    some_seeds("an_evicted_member", DIRECTED_SEEDS, |model| {
+    run_seeds("an_evicted_member", seeds::range(DIRECTED_SEEDS), |model| {
         let mut run = select_pool_early(model)?;
         run.model.set_pod_defect(OLD, Some(PodDefect::NoNodes));
         let index = run.model.rng.below(run.model.members.len());
@@ -556,9 +572,10 @@ fn an_evicted_member_does_not_wait_for_a_backoff() {
     });
 }
 
+#[tag(seeded)]
 #[test]
 fn members_follow_the_spec_when_the_known_good_options_break() {
-    some_seeds("known_good_options_break", DIRECTED_SEEDS, |model| {
+    run_seeds("known_good_options_break", seeds::range(DIRECTED_SEEDS), |model| {
         let mut run = Run::on_any_platform(model)?;
         run.model.break_options(options(1));
         run.edit_options(options(1));
@@ -572,9 +589,10 @@ fn members_follow_the_spec_when_the_known_good_options_break() {
     });
 }
 
+#[tag(seeded)]
 #[test]
 fn the_last_member_of_an_upgrade_returns_while_the_cluster_version_allows_it() {
-    some_seeds("the_last_member", DIRECTED_SEEDS, |model| {
+    run_seeds("the_last_member", seeds::range(DIRECTED_SEEDS), |model| {
         let to = prepare_upgrade(model);
         let from = model.desired.version;
         let mut run = Run::on_any_platform(model)?;
@@ -596,9 +614,10 @@ fn the_last_member_of_an_upgrade_returns_while_the_cluster_version_allows_it() {
     });
 }
 
+#[tag(seeded)]
 #[test]
 fn a_recovery_follows_a_cluster_version_that_has_moved() {
-    some_seeds("a_recovery_follows", DIRECTED_SEEDS, |model| {
+    run_seeds("a_recovery_follows", seeds::range(DIRECTED_SEEDS), |model| {
         let to = prepare_upgrade(model);
         let mut run = Run::on_any_platform(model)?;
         run.upgrade_until_last_member(to, VersionDefect::NeverReady)?;
@@ -616,9 +635,10 @@ fn a_recovery_follows_a_cluster_version_that_has_moved() {
     });
 }
 
+#[tag(seeded)]
 #[test]
 fn a_skipped_trial_lifts_no_rejection() {
-    some_seeds("a_skipped_trial", DIRECTED_SEEDS, |model| {
+    run_seeds("a_skipped_trial", seeds::range(DIRECTED_SEEDS), |model| {
         model.configurations.trials_run_etcd = true;
         let mut run = Run::on_any_platform(model)?;
         run.edit_options(bad_options());
@@ -636,9 +656,10 @@ fn a_skipped_trial_lifts_no_rejection() {
     });
 }
 
+#[tag(seeded)]
 #[test]
 fn an_edit_is_applied_while_each_node_takes_minutes_to_arrive() {
-    some_seeds("an_edit_is_applied", DIRECTED_SEEDS, |model| {
+    run_seeds("an_edit_is_applied", seeds::range(DIRECTED_SEEDS), |model| {
         let mut run = Run::on_kubernetes(model)?;
         let delay = [90_000, SLOWEST_NODE, run.minutes(1, 5)][run.model.rng.below(3)];
         run.model.set_pod_defect(NEW, Some(PodDefect::SlowNodes(delay)));

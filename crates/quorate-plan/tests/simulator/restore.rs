@@ -11,6 +11,7 @@ use quorate_plan::{
     restore::{self, Next, Withdrawal},
     version::Minor,
 };
+use quorate_test_tag::tag;
 
 use crate::{
     availability::{DEADLINE, SERVED_IN_TIME},
@@ -19,9 +20,9 @@ use crate::{
     invariants::{Violation, majority_lost, require},
     messages,
     model::{Model, at, bad_options, good_options, is_bad},
-    number, pods,
+    pods,
     security::{self, NEVER_WEAKENS},
-    waits::some_seeds,
+    seeds::{self, assert_covered, run_seeds},
 };
 
 const USABLE_FIRST: &str = "nothing that serves is stopped before the new data is usable";
@@ -573,12 +574,11 @@ pub fn replaces_cluster(model: &mut Model) -> Result<bool, Violation> {
     Ok(false)
 }
 
+#[tag(seeded)]
 #[test]
 fn restores_and_recoveries_are_safe_for_every_seed() {
-    let seeds = number("QUORATE_SIM_SEEDS").unwrap_or(400);
-    let cover = some_seeds("restores_and_recoveries", seeds, |model| run(model, None));
+    let cover = run_seeds("restores_and_recoveries", seeds::with_regressions(400), |model| run(model, None));
 
-    let all = seeds >= 400 && number("QUORATE_SIM_SEED").is_none();
     let ends = ["done", "refused", "failed"]
         .into_iter()
         .flat_map(|end| ["command", "reconciler"].map(|by| format!("{by}: {end}")));
@@ -586,7 +586,7 @@ fn restores_and_recoveries_are_safe_for_every_seed() {
         ["reconciler: canceled", "reconciler: withdrawn", "recovered", "the way back was needed"]
             .map(String::from),
     ) {
-        assert!(!all || cover.count(&situation) > 0, "never happened: {situation}");
+        assert_covered(&cover, &[&situation]);
     }
 }
 

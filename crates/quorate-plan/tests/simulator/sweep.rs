@@ -7,6 +7,7 @@ use quorate_plan::{
     decide, may_take_down, retries,
     status::{self, ConditionType},
 };
+use quorate_test_tag::tag;
 
 use crate::{
     in_place::Setting,
@@ -14,7 +15,7 @@ use crate::{
     lasting::{Fault, Flaw, Lasting},
     machines::Silence,
     model::{Model, SimMember, at, good_options},
-    restore,
+    restore, seeds,
     waits::stall,
 };
 
@@ -282,17 +283,17 @@ fn heal(model: &mut Model) -> Result<(), Violation> {
     invariants::converged(model).map_err(|detail| Violation::new(HEALS, detail))
 }
 
-/// Runs every cell with a new seed, once for each 1,500 seeds.
-pub fn run_all() {
+/// Consecutive seeds select consecutive cells, so every cell runs.
+#[tag(gate, seeded)]
+#[test]
+fn no_operation_makes_a_lasting_fault_worse() {
     let cells = cells();
-    let rounds = crate::number("QUORATE_SIM_SEEDS").unwrap_or(crate::SEEDS).div_ceil(1500);
-    let only = crate::number("QUORATE_SIM_SEED");
-    let first = crate::new_seed();
-    let new_seeds = first..first + rounds * cells.len() as u64;
+    let is_traced = seeds::replayed().is_some();
 
     let mut failures = Vec::new();
-    for seed in only.map_or(new_seeds, |seed| seed..seed + 1) {
-        let (cell, mut model) = (cells[seed as usize % cells.len()], Model::new(seed, only.is_some()));
+    for seed in seeds::with_regressions(cells.len() as u64) {
+        let cell = cells[seed as usize % cells.len()];
+        let mut model = Model::new(seed, is_traced);
         if let Err(Violation { invariant, detail }) = cell.run(&mut model, None) {
             let trace = model.trace.unwrap_or_default();
             failures

@@ -2,13 +2,14 @@
 //! of the wait asks for it.
 
 use quorate_plan::{Decision, Sides, quorum};
+use quorate_test_tag::tag;
 
 use crate::{
-    coverage::Coverage,
     invariants::{self, Violation, require},
     model::{Model, at, good_options, random_size},
     mutations::Mutation,
-    run::{self, Failure},
+    run,
+    seeds::{self, assert_covered, run_seeds},
 };
 
 pub const WAITS_TERMINATE: &str = "every wait ends or names its end";
@@ -149,41 +150,21 @@ fn follow(model: &mut Model, reason: &str) -> Result<bool, Violation> {
     Ok(true)
 }
 
-/// Runs a test's seeds, or only the seed in `QUORATE_SIM_SEED`.
-pub fn seeds(test: &str, live: impl Fn(&mut Model) -> Result<(), Violation>) -> Coverage {
-    some_seeds(test, crate::number("QUORATE_SIM_SEEDS").unwrap_or(crate::SEEDS) / 2, live)
-}
-
-/// Like [`seeds`], with a fixed number of seeds.
-pub fn some_seeds(test: &str, count: u64, live: impl Fn(&mut Model) -> Result<(), Violation>) -> Coverage {
-    let mut cover = Coverage::default();
-    for seed in crate::number("QUORATE_SIM_SEED").map_or(0..count, |seed| seed..seed + 1) {
-        let mut model = Model::new(seed, false);
-        if live(&mut model).is_err() {
-            let mut model = Model::new(seed, true);
-            let violation = live(&mut model).expect_err("the replay was not deterministic");
-            panic!("{} {test}", Failure { seed, violation, trace: model.trace.unwrap() }.report());
-        }
-        cover.merge(&model.coverage);
-    }
-    println!("simulator: {cover}");
-    cover
-}
-
-#[track_caller]
-pub fn assert_covered(cover: &Coverage, events: &[&str]) {
-    let missing: Vec<_> = events.iter().filter(|event| cover.count(event) == 0).collect();
-    assert!(missing.is_empty() || crate::number("QUORATE_SIM_SEED").is_some(), "never happened: {missing:?}");
-}
-
+#[tag(seeded)]
 #[test]
 fn a_wait_for_a_permanent_fault_names_its_remedy() {
-    assert_covered(&seeds("a_wait_for", with_lasting_faults), &["end: a wait names its end"]);
+    assert_covered(
+        &run_seeds("a_wait_for", seeds::with_regressions(100), with_lasting_faults),
+        &["end: a wait names its end"],
+    );
 }
 
+#[tag(seeded)]
 #[test]
 fn the_suggested_commands_recover_from_lost_machines() {
-    let cover = seeds("the_suggested_commands", |model| with_lost_machines(model, None));
+    let cover = run_seeds("the_suggested_commands", seeds::with_regressions(100), |model| {
+        with_lost_machines(model, None)
+    });
     let events = [
         "fault: machine unreachable",
         "fault: zone unreachable",

@@ -202,6 +202,7 @@ fn is_uid(bytes: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use quorate_test_tag::tag;
 
     use super::*;
 
@@ -255,6 +256,7 @@ mod tests {
     }
 
     proptest! {
+        #[tag(seeded)]
         #[test]
         fn a_quoted_value_never_remains(before in "[a-z \"\\\\='{:/@ü]{0,20}", after in "\\PC{0,20}") {
             let value = format!("{before}hunter2{after}");
