@@ -8,7 +8,6 @@ use crate::checkout::Checkout;
 
 const MANIFEST: &str = r#"
 package = { name = "tiny", edition = "2024" }
-features.long = []
 test = [{ name = "kubernetes", test = false }]"#;
 
 const PROFILES: &str = r#"
@@ -17,7 +16,9 @@ fail-fast = false
 test-threads = 1
 junit.path = "junit.xml"
 [profile.quick]
-default-filter = 'not test(long::)'
+default-filter = 'not test(__soak)'
+[profile.soak]
+default-filter = 'test(__soak) | test(__seeded)'
 [profile.all]"#;
 
 const CAPABILITIES: &str = r#"
@@ -31,10 +32,11 @@ set_up() { eval "${ON_set_up:-}"; }
 tear_down() { echo "down-$1" >>~/ran; }"#;
 
 /// Returns the source of a test that logs its name, and then runs the commands in the variable `ON_<name>`.
-fn test_source(name: &str) -> String {
+fn test_source(tagged_name: &str) -> String {
+    let name = tagged_name.split("__").next().unwrap();
     let script = format!(r#"echo {name} >>~/ran; eval "$ON_{name}""#);
     let status = format!(r#"std::process::Command::new("bash").args(["-c", {script:?}]).status().unwrap()"#);
-    format!("#[test] fn {name}() {{ assert!({status}.success()) }}")
+    format!("#[allow(non_snake_case)] #[test] fn {tagged_name}() {{ assert!({status}.success()) }}")
 }
 
 fn checkout() -> Checkout {
@@ -45,11 +47,10 @@ fn checkout() -> Checkout {
     checkout.write("scripts/install-tool", &format!("echo {:?}", tree::tool("cargo-nextest")));
     checkout.write("scripts/setup", "exit 0");
 
-    let long = ["one", "two", "with_kubernetes"].map(test_source).concat();
-    let long = format!(r#"#[cfg(feature = "long")] mod long {{ {long} }}"#);
+    let tests = ["one__soak", "two__soak", "with_kubernetes__soak", "short__seeded"];
     checkout.write("Cargo.toml", MANIFEST);
     checkout.write("src/lib.rs", "");
-    checkout.write("tests/local.rs", &(test_source("short") + &long));
+    checkout.write("tests/local.rs", &tests.map(test_source).concat());
     checkout.write("tests/kubernetes.rs", &test_source("audit"));
 
     // rustup would look for the toolchain in the new home directory.
@@ -73,7 +74,7 @@ fn run(checkout: &Checkout, command: &str) -> [String; 3] {
     [
         &format!("{machine}; : >~/ran; set +e; {command} >~/output; echo $?"),
         "xargs <~/ran",
-        "sed -nE '/^SKIPPED|^[0-9]+ passed/p' ~/output",
+        "sed -nE '/^SKIPPED|^REPEAT|^[0-9]+ passed/p' ~/output",
     ]
     .map(|script| checkout.run(script))
 }
@@ -124,8 +125,8 @@ fn a_failure_fails_the_run_but_stops_no_other_test() {
         run(&checkout, "ON_one='exit 1' scripts/test all machine kubernetes"),
         [
             "1",
-            "one two with_kubernetes short down-machine audit down-kubernetes",
-            "4 passed, 1 failed, 0 skipped"
+            "one short two with_kubernetes down-machine audit down-kubernetes",
+            "REPEAT make test-all SUITE=machine ONLY=one__soak, 4 passed, 1 failed, 0 skipped"
         ]
     );
 
@@ -153,7 +154,7 @@ fn a_skipped_test_is_named_and_fails_the_run_if_skips_are_forbidden() {
     assert_eq!(code, "0");
     assert_contains_all(
         &summary,
-        &["long::with_kubernetes (needs kubernetes", "3 passed, 0 failed, 1 skipped"],
+        &["with_kubernetes__soak (needs kubernetes", "3 passed, 0 failed, 1 skipped"],
     );
 
     let [code, ..] = run(&checkout, "KUBECONFIG= QUORATE_TEST_ALLOWED_SKIPS= scripts/test all machine");
@@ -165,7 +166,7 @@ fn a_skipped_test_is_named_and_fails_the_run_if_skips_are_forbidden() {
 fn a_run_without_tests_fails() {
     let checkout = checkout();
 
-    assert_eq!(run(&checkout, "QUORATE_TEST_FILTER='test(typo)' scripts/test all machine")[..2], ["1", ""]);
+    assert_eq!(run(&checkout, "QUORATE_TEST_FILTER='test(typo)' scripts/test all machine")[..2], ["4", ""]);
     assert_eq!(run(&checkout, "scripts/test all typo"), ["2", "", ""]);
     assert_eq!(run(&checkout, "scripts/test all"), ["2", "", ""]);
 }
@@ -185,4 +186,22 @@ fn only_what_was_asked_for_is_compiled_and_run() {
     let any_binary =
         "QUORATE_TEST_FILTER='binary(local) & test(one) | test(two)' scripts/test all kubernetes";
     assert_eq!(run(any_binary)[..2], ["1", ""]);
+}
+
+#[tag(programs)]
+#[test]
+fn a_soak_rotates_through_the_tests_and_its_printed_command_repeats_a_failure() {
+    let checkout = checkout();
+    checkout.write(".ci/run", r#"exec scripts/test "$1" machine"#);
+
+    assert_eq!(run(&checkout, "make soak SEED=1")[..2], ["0", "one short down-machine"]);
+    assert_eq!(run(&checkout, "make soak SEED=4")[..2], ["0", "short down-machine"]);
+
+    let fails_with_seed = "ON_two='[ $QUORATE_SEED$PROPTEST_RNG_SEED != 1818 ]'";
+    let command = "make soak ONLY=two__soak SEED=18";
+    assert_eq!(
+        run(&checkout, &format!("{fails_with_seed} make soak SEED=18")),
+        ["2", "short two down-machine", &format!("REPEAT {command}, 1 passed, 1 failed, 0 skipped")]
+    );
+    assert_eq!(run(&checkout, &format!("{fails_with_seed} {command}"))[..2], ["2", "two down-machine"]);
 }

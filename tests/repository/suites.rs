@@ -1,24 +1,65 @@
-//! The filtersets name real tests, and a release requires every suite.
+//! The tags, the table of guarantees and the suites agree with the tests.
 
-use std::fs;
+use std::{collections::BTreeSet, fs};
 
 use quorate_test::{source, tree};
 use quorate_util::yaml;
 use serde_json::{Value, json};
 
-/// nextest accepts a filter that matches nothing, so a renamed test would silently leave its suite.
-#[test]
-fn the_filtersets_name_only_existing_modules_and_tests() {
-    let files = ["tests", "crates/quorate-plan/tests"]
-        .map(|dir| source::files(&tree::path(dir)))
-        .concat();
-    let sources: String = files.iter().map(|file| fs::read_to_string(file).unwrap()).collect();
+/// The files whose filters give the tags their effects.
+const FILTERS: [&str; 3] =
+    [".config/nextest.toml", "scripts/lib/capabilities.bash", "scripts/lib/suites.bash"];
 
-    for file in [".config/nextest.toml", "scripts/lib/capabilities.bash", "scripts/lib/suites.bash"] {
-        let text = tree::read(file).replace(r"\b", "");
-        let patterns = text.split("test(").skip(1).filter_map(|rest| rest.split_whitespace().next());
-        for name in patterns.flat_map(|pattern| pattern.split(|c: char| !c.is_alphanumeric() && c != '_')) {
-            assert!(sources.contains(name), "{file}: no test or module is named {name}");
+/// nextest accepts a filter that matches nothing, and a tag that no filter names has no effect.
+#[test]
+fn the_filters_name_exactly_the_tags() {
+    let attribute = tree::read("crates/quorate-test-tag/src/lib.rs");
+    let (lists, _) = attribute.split_once("#[proc_macro_attribute]").unwrap();
+    let tags: BTreeSet<&str> = lists.split('"').skip(1).step_by(2).collect();
+
+    let filters = FILTERS.map(tree::read).concat().replace("`test(__NAME)`", "");
+    let matched = filters.split("test(").skip(1).map(|rest| rest.split_once(')').unwrap().0);
+    let expected: BTreeSet<String> = tags.iter().map(|tag| format!("__{tag}")).collect();
+    assert_eq!(matched.map(str::to_owned).collect::<BTreeSet<_>>(), expected);
+
+    for tag in &tags {
+        let longer = tags.iter().find(|other| other != &tag && other.starts_with(tag));
+        assert_eq!(longer, None, "the filter of {tag} also matches this tag");
+    }
+}
+
+/// Returns whether a module, or one of its children, has a test without the tag `soak`.
+fn is_in_gate(binary: &str, module: &str) -> bool {
+    let dir = tree::path(&format!("tests/{binary}/{}", module.replace("::", "/")));
+    let files = if dir.is_dir() {
+        source::files(&dir)
+    } else {
+        vec![dir.with_extension("rs")]
+    };
+
+    files.iter().any(|file| {
+        let text = fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
+        let mut items = text.split("\n\n");
+        items.any(|item| item.contains("#[test]") && !item.contains("#[tag(soak"))
+    })
+}
+
+#[test]
+fn the_gate_tests_every_guarantee_on_each_platform() {
+    let page = tree::read("docs/development/test-suites.md");
+    let (_, table) = page.split_once("| Guarantee | Local mode | Hosts | Kubernetes |\n").unwrap();
+    let rows: Vec<&str> = table.lines().skip(1).take_while(|line| line.starts_with('|')).collect();
+    assert!(!rows.is_empty());
+
+    for row in rows {
+        let cells: Vec<&str> = row.trim_matches('|').split('|').collect();
+        for (binary, cell) in [("local", cells[1]), ("hosts", cells[2]), ("kubernetes", cells[3])] {
+            let modules: Vec<&str> = cell.split('`').skip(1).step_by(2).collect();
+            assert!(!modules.is_empty(), "{binary} has no test of:{}", cells[0]);
+
+            for module in modules {
+                assert!(is_in_gate(binary, module), "no test of {module} in tests/{binary} is in the gate");
+            }
         }
     }
 }
