@@ -62,9 +62,15 @@ has_emulated_node() { tests/cluster/vm build; }
 # These tests start engines of their own.
 needs[container_engine]='test(__container_engine)'
 has_container_engine() {
-  are_installed dockerd:docker.io ip:iproute2 iptables && are_installed docker:docker-cli && install_tools docker-26 || return
-  if [ "${QUORATE_TEST_ENGINE:-}" = podman ]; then are_installed podman; fi
+  are_installed dockerd:docker.io ip:iproute2 iptables && are_installed docker:docker-cli || return
+  case ${QUORATE_TEST_ENGINE:-} in
+    docker-26) has_newer_docker ;;
+    podman) are_installed podman ;;
+  esac
 }
+
+needs[newer_docker]='test(__newer_docker)'
+has_newer_docker() { install_tools docker-26; }
 
 # Some of these tests run on a private host, which cannot download a tool.
 needs[clients]='test(__clients)'

@@ -20,7 +20,7 @@ const START_WEB: &str = "mkdir /run/flags
         --health-cmd='while [ -e /flags/hold ]; do sleep 1; done' --health-interval=1s --health-timeout=1h \
         busybox:1.37 httpd -f";
 
-#[tag(soak, root, container_engine, docker_26, clients)]
+#[tag(soak, root, container_engine, newer_docker, clients)]
 #[test]
 fn a_healthy_container_keeps_its_key_through_a_live_restore() {
     on_private_host_with(Engine::Docker26, |docker| {
@@ -56,7 +56,7 @@ fn a_healthy_container_keeps_its_key_through_a_live_restore() {
     });
 }
 
-#[tag(soak, root, container_engine, docker_26, clients)]
+#[tag(soak, root, container_engine, newer_docker, clients)]
 #[test]
 fn the_advice_for_userns_remap_works() {
     on_private_host_with(Engine::Docker26, |mut docker| {
