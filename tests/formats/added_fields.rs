@@ -1,8 +1,8 @@
-//! The fields that e2e7a12 stores under `added`, beside the spec: `drainPolicy`, `certificate`, `caBundle`, `drill` and
-//! `extraBackups`. Its cluster directory has all of them, and its hosts all but the two for TLS. Both have the edit of
+//! The fields that are stored under `added`, beside the spec, since e2e7a12: `drainPolicy`, `certificate`, `caBundle`, `drill`
+//! and `extraBackups`. The cluster directories have all of them, and the hosts all but the two for TLS. Both have the edit of
 //! [`rejection`].
 
-use std::{fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use quorate_plan::status::{ClusterStatus, ConditionType};
 
@@ -21,10 +21,12 @@ pub fn are_reported(status: &ClusterStatus) -> bool {
     status.ready_members == 3 && expected.iter().all(|text| applied.message.contains(text))
 }
 
-/// Returns whether a backup store has a verified extra backup.
-pub fn has_extra_backup(store: &Path) -> bool {
-    manifests(store).iter().any(|file| {
+/// Returns the manifests of the verified extra backups in a store.
+pub fn extra_backups(store: &Path) -> BTreeSet<String> {
+    let mut found = manifests(store);
+    found.retain(|file| {
         let manifest = fs::read_to_string(file).unwrap();
         manifest.contains("expires") && manifest.contains("verified")
-    })
+    });
+    found
 }

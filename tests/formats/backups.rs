@@ -21,17 +21,24 @@ use quorate_test::{
 };
 use tempfile::TempDir;
 
-use crate::{fixture, lock_fixture_ports, unpack};
+use crate::{LAST, fixture, lock_fixture_ports, unpack};
 
 /// The members of `recording.tar.gz` use ports from 29100.
 const PORT_LOCK: u16 = 29_199;
 /// The build whose store is in format 1.
 const FIRST: &str = "cfcb24f";
-/// The builds whose stores also have declarations, a hold, and as their newest timeline a drill with an extra backup.
-pub const DECLARING: [&str; 5] = ["7304d5e", "2b27563", "a7114d8", "dc998d0", "e2e7a12"];
+/// The first build whose store is in format 2.
+const FIRST_OF_FORMAT_2: &str = "08effe3";
+/// The builds between that one and [`LAST`].
+const INTERMEDIATE: [&str; 5] = ["7304d5e", "2b27563", "a7114d8", "dc998d0", "e2e7a12"];
+
+/// Returns whether the store of a build also has declarations, a hold, and as its newest timeline a drill with an extra backup.
+fn has_declarations(commit: &str) -> bool {
+    commit != FIRST && commit != FIRST_OF_FORMAT_2
+}
 
 /// Returns the cluster ID and the revision or time of a target.
-pub fn target(commit: &str, name: &str) -> (String, String) {
+fn target(commit: &str, name: &str) -> (String, String) {
     let all = fs::read_to_string(fixture(commit).join("targets.txt")).unwrap();
     let line = all.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')).unwrap();
     line.split_once(' ').map(|(id, at)| (id.to_owned(), at.to_owned())).unwrap()
@@ -41,7 +48,7 @@ pub fn written(commit: &str, name: &str) -> Vec<Key> {
     contents::written(&fixture(&format!("{commit}/keys-{name}.json")))
 }
 
-pub fn store(commit: &str) -> TempDir {
+fn store(commit: &str) -> TempDir {
     let store = tempfile::tempdir().unwrap();
     unpack(&format!("{commit}/store.tar.gz"), store.path());
     store
@@ -77,15 +84,65 @@ pub fn restored(store: &Path, flags: &[&str]) -> Vec<Key> {
     all_keys(&up)
 }
 
-#[test]
-fn every_target_in_a_store_of_cfcb24f_is_restored_exactly() {
-    let store = store(FIRST);
-    for name in ["before", "between", "time", "after", "restored"] {
-        let (id, at) = target(FIRST, name);
-        assert_eq!(restored(store.path(), &["--timeline", &id, "--at", &at]), written(FIRST, name), "{name}");
+fn assert_every_target_is_restored(commit: &str) {
+    let store = store(commit);
+    let drill = has_declarations(commit).then_some("drill");
+
+    for name in ["before", "between", "time", "after", "restored"].into_iter().chain(drill) {
+        let (id, at) = target(commit, name);
+        let keys = restored(store.path(), &["--timeline", &id, "--at", &at]);
+        assert_eq!(keys, written(commit, name), "{commit}: {name}");
     }
 }
 
+/// The first timeline is superseded, and the newest one is a drill.
+fn assert_declarations_are_honored(commit: &str) {
+    assert_eq!(restored(store(commit).path(), &[]), written(commit, "restored"), "{commit}");
+}
+
+#[test]
+fn the_declarations_of_the_last_release_are_honored() {
+    assert_declarations_are_honored(LAST);
+}
+
+#[tag(gate)]
+#[test]
+fn every_target_in_a_store_of_cfcb24f_is_restored_exactly() {
+    assert_every_target_is_restored(FIRST);
+}
+
+#[tag(gate)]
+#[test]
+fn the_first_store_of_format_2_is_restored_exactly_and_continued() {
+    assert_every_target_is_restored(FIRST_OF_FORMAT_2);
+    continue_change_log(FIRST_OF_FORMAT_2);
+}
+
+#[tag(gate)]
+#[test]
+fn the_store_of_the_last_release_is_restored_exactly_and_continued() {
+    assert_every_target_is_restored(LAST);
+    continue_change_log(LAST);
+}
+
+#[tag(soak)]
+#[test]
+fn the_stores_of_intermediate_builds_are_restored_exactly() {
+    for commit in INTERMEDIATE {
+        assert_every_target_is_restored(commit);
+        assert_declarations_are_honored(commit);
+    }
+}
+
+#[tag(soak)]
+#[test]
+fn the_change_logs_of_intermediate_builds_are_continued() {
+    for commit in INTERMEDIATE {
+        continue_change_log(commit);
+    }
+}
+
+#[tag(gate)]
 #[test]
 fn without_a_target_the_whole_log_is_replayed() {
     let store = store(FIRST);
@@ -126,6 +183,7 @@ fn the_list_shows_every_backup_of_cfcb24f() {
     }
 }
 
+#[tag(gate)]
 #[test]
 fn a_cluster_of_cfcb24f_continues_its_change_log() {
     let (up, _store) = continue_change_log(FIRST);
@@ -140,18 +198,16 @@ fn a_cluster_of_cfcb24f_continues_its_change_log() {
 }
 
 #[test]
-fn the_holds_and_declarations_of_earlier_builds_are_honored() {
-    for commit in DECLARING {
+fn the_list_shows_the_holds_extra_backups_and_drills_of_earlier_builds() {
+    for commit in INTERMEDIATE.into_iter().chain([LAST]) {
         let store = store(commit);
         let list = succeeded(command(&["backup", "list", "--from", store.path().to_str().unwrap()], None));
         assert_contains_all(&list, &["kept: \"audit\"", "extra, until ", "drill"]);
-        // The first timeline is superseded, and the newest one is a drill.
-        assert_eq!(restored(store.path(), &[]), written(commit, "restored"));
     }
 }
 
 /// Starts the recording cluster of a build, and restores a write from its change log. Returns the stopped cluster and its store.
-pub fn continue_change_log(commit: &str) -> (Up, TempDir) {
+fn continue_change_log(commit: &str) -> (Up, TempDir) {
     let (_turn, store) = (lock_fixture_ports(PORT_LOCK), store(commit));
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     unpack(&format!("{commit}/recording.tar.gz"), &up.dir());
@@ -175,30 +231,4 @@ pub fn continue_change_log(commit: &str) -> (Up, TempDir) {
         .for_each(|new| fs::remove_file(new).unwrap());
     assert_eq!(restored(store.path(), &["--timeline", &target(commit, "restored").0]), expected);
     (up, store)
-}
-
-/// The builds whose stores are in format 2.
-fn builds() -> impl Iterator<Item = &'static str> {
-    ["08effe3"].into_iter().chain(DECLARING)
-}
-
-#[tag(gate)]
-#[test]
-fn every_target_in_a_store_of_format_2_is_restored_exactly() {
-    for commit in builds() {
-        let (store, drill) = (store(commit), DECLARING.contains(&commit).then_some("drill"));
-        for name in ["before", "between", "time", "after", "restored"].into_iter().chain(drill) {
-            let (id, at) = target(commit, name);
-            let keys = restored(store.path(), &["--timeline", &id, "--at", &at]);
-            assert_eq!(keys, written(commit, name), "{commit}: {name}");
-        }
-    }
-}
-
-#[tag(gate)]
-#[test]
-fn a_cluster_continues_its_change_log_of_format_2() {
-    for commit in builds() {
-        continue_change_log(commit);
-    }
 }

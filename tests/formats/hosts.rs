@@ -1,7 +1,11 @@
 //! The state on three hosts that lost power, and their admin directory. The fixture's CAs expire in December
 //! 2036.
 
-use std::{collections::BTreeMap, fs, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::PathBuf,
+};
 
 use quorate_plan::status::ClusterStatus;
 use quorate_test::{
@@ -11,26 +15,85 @@ use quorate_test::{
     tag,
 };
 
-use crate::{added_fields, fixture, members, rejection, unpack};
+use crate::{LAST, added_fields, fixture, lock_fixture_ports, members, rejection, unpack};
 
 /// The third byte of the addresses in the fixture.
 const NET: u8 = 139;
+/// The fixtures have the same addresses, so the tests take turns.
+const NET_LOCK: u16 = 29_299;
+/// The password file of the user that was deleted and created again.
+const PASSWORD: &str = "/var/lib/quorate/users/twice/password";
 
-#[tag(gate, root, former_etcd)]
+#[tag(gate, root, former_etcd, slow)]
 #[test]
-fn hosts_of_earlier_builds_open_with_every_key_and_the_same_members_and_version() {
-    // The fixtures have the same addresses, so they take turns.
+fn the_oldest_and_the_newest_hosts_open_with_every_key_and_the_same_members_and_version() {
+    let _turn = lock_fixture_ports(NET_LOCK);
     drop(open("cfcb24f", "3.6.16"));
-    for (commit, version) in
-        [("08effe3", "3.6.16"), ("7304d5e", "3.6.16"), ("2b27563", "3.6.18"), ("a7114d8", "3.6.18")]
-    {
-        let hosts = open(commit, version);
-        assert_has_user(&hosts, commit);
-    }
-    drop(open_with_rejection("dc998d0", "3.6.18", rejection::stands));
+    open_with_user("08effe3", "3.6.16");
+    open_last_release();
+}
 
-    let hosts = open_with_rejection("e2e7a12", "3.6.18", added_fields::are_reported);
+#[tag(soak, root, former_etcd)]
+#[test]
+fn the_hosts_of_7304d5e_open() {
+    let _turn = lock_fixture_ports(NET_LOCK);
+    open_with_user("7304d5e", "3.6.16");
+}
+
+#[tag(soak, root, former_etcd)]
+#[test]
+fn the_hosts_of_2b27563_open() {
+    let _turn = lock_fixture_ports(NET_LOCK);
+    open_with_user("2b27563", "3.6.18");
+}
+
+#[tag(soak, root, former_etcd)]
+#[test]
+fn the_hosts_of_a7114d8_open() {
+    let _turn = lock_fixture_ports(NET_LOCK);
+    open_with_user("a7114d8", "3.6.18");
+}
+
+#[tag(soak, root)]
+#[test]
+fn the_hosts_of_dc998d0_open_with_their_rejection() {
+    let _turn = lock_fixture_ports(NET_LOCK);
+    let hosts = unpack_hosts("dc998d0");
+    start_with_rejection(&hosts, "dc998d0", rejection::stands);
+}
+
+#[tag(soak, root)]
+#[test]
+fn the_hosts_of_e2e7a12_open_with_their_added_fields() {
+    let _turn = lock_fixture_ports(NET_LOCK);
+    let hosts = unpack_hosts("e2e7a12");
+    start_with_rejection(&hosts, "e2e7a12", added_fields::are_reported);
     assert_has_added_fields(&hosts, "e2e7a12");
+}
+
+fn open_last_release() {
+    let hosts = unpack_hosts(LAST);
+    // Without its files, the user gets a password that is derived again.
+    let password = hosts.sh(1, &format!("cat {PASSWORD}"));
+    hosts.sh(1, "rm -r /var/lib/quorate/users");
+
+    start_with_rejection(&hosts, LAST, added_fields::are_reported);
+
+    hosts.wait_on(1, &format!("test -f {PASSWORD}"));
+    assert_eq!(hosts.sh(1, &format!("cat {PASSWORD}")), password);
+    assert_has_added_fields(&hosts, LAST);
+    assert_listens_on_own_addresses(&hosts);
+}
+
+/// The clusters of earlier builds listen on all addresses.
+fn assert_listens_on_own_addresses(hosts: &Hosts) {
+    let sockets = hosts.listening(1);
+    let addresses: BTreeSet<_> = sockets.iter().map(|socket| socket.rsplit_once(':').unwrap().0).collect();
+    assert_eq!(addresses, BTreeSet::from([&*hosts.address(1), "127.0.0.1"]));
+}
+
+fn open_with_user(commit: &str, version: &str) {
+    assert_has_user(&open(commit, version), commit);
 }
 
 fn open(commit: &str, version: &str) -> Hosts {
@@ -47,9 +110,9 @@ fn open(commit: &str, version: &str) -> Hosts {
     hosts
 }
 
-fn open_with_rejection(commit: &str, version: &str, stands: fn(&ClusterStatus) -> bool) -> Hosts {
-    let hosts = unpack_hosts(commit);
-    let before = directories(&hosts);
+fn start_with_rejection(hosts: &Hosts, commit: &str, stands: fn(&ClusterStatus) -> bool) {
+    let version = "3.6.18";
+    let before = directories(hosts);
     let etcd = rejection::etcd_without_trials(hosts.temp_dir.path(), version);
     for host in 1..=3 {
         hosts.sh(host, &format!("rm -f /usr/local/lib/quorate/etcd/{version}/etcd"));
@@ -59,10 +122,9 @@ fn open_with_rejection(commit: &str, version: &str, stands: fn(&ClusterStatus) -
 
     assert_refused(&output, 1, rejection::ERROR);
     hosts.wait("the members serve, and the rejection stands", stands);
-    assert_unchanged(&hosts, commit, version);
-    assert_has_user(&hosts, commit);
-    assert_eq!(directories(&hosts), before, "no member was created");
-    hosts
+    assert_unchanged(hosts, commit, version);
+    assert_has_user(hosts, commit);
+    assert_eq!(directories(hosts), before, "no member was created");
 }
 
 fn assert_has_added_fields(hosts: &Hosts, commit: &str) {
@@ -73,7 +135,7 @@ fn assert_has_added_fields(hosts: &Hosts, commit: &str) {
         hosts.etcdctl(&["put", "written", "later"]);
     }
     let store = PathBuf::from(format!("/run/quorate-hosts/10.9.{NET}/share"));
-    wait_until("an extra backup is taken", || added_fields::has_extra_backup(&store));
+    wait_until("an extra backup is taken", || !added_fields::extra_backups(&store).is_empty());
 
     let manifest = fixture(commit).join("hosts.yaml");
     let etcd = hosts.temp_dir.path().join("etcd");

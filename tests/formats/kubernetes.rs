@@ -1,7 +1,8 @@
 //! The Kubernetes objects that earlier operators wrote, as the API server returned them.
 //!
 //! 38b947e has the clusters `plain` and `tuned`. In e2e7a12, `tuned` also has a user, backups and a rejected edit,
-//! `drill` restored one of those backups, and `issued` waits for cert-manager.
+//! `drill` restored one of those backups, and `issued` waits for cert-manager. 782ad6a adds `encrypted`, which has
+//! encrypted backups and a user that was created twice.
 
 use std::fs::File;
 
@@ -17,10 +18,11 @@ use quorate_plan::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use crate::{fixture, rejection};
+use crate::{LAST, fixture, rejection};
 
 const FIRST: &str = "38b947e";
-const LAST: &str = "e2e7a12";
+/// The builds whose fixtures have users, backups and a rejected edit.
+const WITH_FEATURES: [&str; 2] = ["e2e7a12", LAST];
 const FINGERPRINT: &str = "quorate.dev/fingerprint";
 
 struct Objects(Vec<Value>);
@@ -52,6 +54,29 @@ impl Objects {
         self.all("EtcdMember").into_iter().map(parse).collect()
     }
 
+    /// Renders the recorder of a cluster, and returns it with the recorded one.
+    fn recorders(&self, name: &str, context: &RenderContext) -> (Value, &Value) {
+        let cluster = self.cluster(name);
+        let policy = cluster.spec.backup.as_ref().unwrap();
+        let members = self.members();
+        let members: Vec<_> = members.iter().filter(|member| member.spec.cluster == name).collect();
+
+        let rendered = render::recorder(&cluster, policy, &members, context).unwrap().unwrap();
+        let is_recorder = |pod: &&Value| pod["metadata"]["labels"]["quorate.dev/records"] == name;
+        (json!(rendered), self.all("Pod").into_iter().find(is_recorder).unwrap())
+    }
+
+    /// Returns the record of a cluster's configurations, after asserting that it is read without loss.
+    fn configurations(&self, name: &str) -> Value {
+        let cluster = self.cluster(name);
+        let (uid, text) = cluster.annotations()["quorate.dev/configurations"].split_once('/').unwrap();
+        assert_eq!(Some(uid), cluster.metadata.uid.as_deref());
+
+        let recorded: Value = serde_json::from_str(text).unwrap();
+        assert_eq!(json!(parse::<ConfigurationRecord>(&recorded)), recorded);
+        recorded
+    }
+
     /// Asserts that the recorded object has every field of the rendered one. The API server adds defaults.
     fn assert_has(&self, rendered: &impl Serialize) {
         let rendered = json!(rendered);
@@ -69,11 +94,11 @@ fn fingerprint(object: &Value) -> &str {
     object["metadata"]["annotations"][FINGERPRINT].as_str().unwrap()
 }
 
-fn context() -> RenderContext {
+fn context(commit: &str) -> RenderContext {
     RenderContext {
         namespace: "formats".into(),
         cluster_domain: "cluster.local".into(),
-        member_image: format!("quorate:{LAST}-dev"),
+        member_image: format!("quorate:{commit}-dev"),
     }
 }
 
@@ -107,20 +132,24 @@ fn assert_round_trip<K: DeserializeOwned + Serialize>(objects: &Objects, kind: &
 
 #[test]
 fn custom_resources_are_read_and_written_without_loss() {
-    for commit in [FIRST, LAST] {
+    for commit in [FIRST].into_iter().chain(WITH_FEATURES) {
         let objects = Objects::read(commit);
         assert_round_trip::<EtcdCluster>(&objects, "EtcdCluster");
         assert_round_trip::<EtcdMember>(&objects, "EtcdMember");
     }
 
-    let objects = Objects::read(LAST);
-    assert_round_trip::<EtcdBackup>(&objects, "EtcdBackup");
-    assert_round_trip::<EtcdUser>(&objects, "EtcdUser");
+    for objects in WITH_FEATURES.map(Objects::read) {
+        assert_round_trip::<EtcdBackup>(&objects, "EtcdBackup");
+        assert_round_trip::<EtcdUser>(&objects, "EtcdUser");
+    }
+
+    let status = Objects::read(LAST).cluster("tuned").status.unwrap();
+    assert!(status.decision.is_some());
 }
 
 #[test]
 fn no_member_differs_from_its_cluster_and_no_pod_from_its_member() {
-    for commit in [FIRST, LAST] {
+    for commit in [FIRST].into_iter().chain(WITH_FEATURES) {
         let objects = Objects::read(commit);
         for member in objects.members() {
             let name = member.name_any();
@@ -140,72 +169,90 @@ fn no_member_differs_from_its_cluster_and_no_pod_from_its_member() {
 }
 
 #[test]
-fn the_members_of_e2e7a12_get_the_same_pods_and_pvcs() {
-    let objects = Objects::read(LAST);
-    for mut member in objects.members() {
-        objects.assert_has(&render::pvc(&member).unwrap());
+fn members_get_the_same_pods_and_pvcs() {
+    for commit in WITH_FEATURES {
+        let objects = Objects::read(commit);
+        for mut member in objects.members() {
+            objects.assert_has(&render::pvc(&member).unwrap());
 
-        // A Pod's settings describe its member at the time when the Pod was created.
-        let settings = &objects.get("Pod", &member.name_any())["spec"]["containers"][0]["env"][0]["value"];
-        let settings: Value = serde_json::from_str(settings.as_str().unwrap()).unwrap();
-        if settings["admission"].is_null() {
-            member.spec.admission = None;
+            // A Pod's settings describe its member at the time when the Pod was created.
+            let settings =
+                &objects.get("Pod", &member.name_any())["spec"]["containers"][0]["env"][0]["value"];
+            let settings: Value = serde_json::from_str(settings.as_str().unwrap()).unwrap();
+            if settings["admission"].is_null() {
+                member.spec.admission = None;
+            }
+            objects.assert_has(&render::pod(&member, settings["started"] == true, &context(commit)).unwrap());
         }
-        objects.assert_has(&render::pod(&member, settings["started"] == true, &context()).unwrap());
     }
 }
 
 #[test]
-fn the_clusters_of_e2e7a12_get_the_same_services_budgets_and_certificates() {
-    let objects = Objects::read(LAST);
-    for name in ["plain", "tuned", "drill"] {
-        let cluster = objects.cluster(name);
-        let members = objects.members().into_iter().filter(|member| member.spec.cluster == name);
-        let listens: Vec<_> = members.map(|member| member.spec.transport.client.listen).collect();
+fn clusters_get_the_same_services_and_budgets() {
+    for objects in WITH_FEATURES.map(Objects::read) {
+        for name in ["plain", "tuned", "drill"] {
+            let cluster = objects.cluster(name);
+            let members = objects.members().into_iter().filter(|member| member.spec.cluster == name);
+            let listens: Vec<_> = members.map(|member| member.spec.transport.client.listen).collect();
 
-        objects.assert_has(&render::peer_service(&cluster));
-        objects.assert_has(&render::client_service(&cluster, &listens).unwrap());
+            objects.assert_has(&render::peer_service(&cluster));
+            objects.assert_has(&render::client_service(&cluster, &listens).unwrap());
+        }
+
+        objects.assert_has(&render::budget(&objects.cluster("plain"), 3));
     }
-
-    objects.assert_has(&render::budget(&objects.cluster("plain"), 3));
 }
 
 #[test]
-fn the_backups_and_the_recorder_of_e2e7a12_are_not_outdated() {
-    let objects = Objects::read(LAST);
-    let cluster = objects.cluster("tuned");
-    let policy = cluster.spec.backup.as_ref().unwrap();
-    let labeled = |kind, label: &str| {
-        let mut all = objects.all(kind).into_iter();
-        all.find(|object| object["metadata"]["labels"][label].is_string()).unwrap()
-    };
+fn backups_and_recorders_are_not_outdated() {
+    for commit in WITH_FEATURES {
+        let objects = Objects::read(commit);
+        let cluster = objects.cluster("tuned");
+        let policy = cluster.spec.backup.as_ref().unwrap();
 
-    let recorded = labeled("EtcdBackup", "quorate.dev/scheduled");
-    let rendered = json!(render::scheduled_backup(&cluster, policy, Timestamp::UNIX_EPOCH));
-    assert_eq!(rendered["spec"], recorded["spec"]);
+        let is_scheduled = |backup: &&Value| {
+            backup["spec"]["cluster"] == "tuned"
+                && backup["metadata"]["labels"]["quorate.dev/scheduled"].is_string()
+        };
+        let recorded = objects.all("EtcdBackup").into_iter().find(is_scheduled).unwrap();
+        let rendered = json!(render::scheduled_backup(&cluster, policy, Timestamp::UNIX_EPOCH));
+        assert_eq!(rendered["spec"], recorded["spec"], "{commit}");
+        assert_eq!(fingerprint(&rendered), fingerprint(recorded), "{commit}");
+
+        let (rendered, recorded) = objects.recorders("tuned", &context(commit));
+        assert_eq!(fingerprint(&rendered), fingerprint(recorded), "{commit}");
+    }
+}
+
+#[test]
+fn a_recorder_finds_the_stored_key_that_masks_its_digests() {
+    let objects = Objects::read(LAST);
+    let (rendered, recorded) = objects.recorders("encrypted", &context(LAST));
     assert_eq!(fingerprint(&rendered), fingerprint(recorded));
 
-    let members = objects.members();
-    let members: Vec<_> = members.iter().filter(|member| member.spec.cluster == "tuned").collect();
-    let rendered = json!(render::recorder(&cluster, policy, &members, &context()).unwrap().unwrap());
-    assert_eq!(fingerprint(&rendered), fingerprint(labeled("Pod", "quorate.dev/records")));
+    let variables = rendered["spec"]["containers"][0]["env"].as_array().unwrap();
+    let variable = variables
+        .iter()
+        .find(|variable| variable["name"] == "QUORATE_DIGEST_KEY")
+        .unwrap();
+    let reference = &variable["valueFrom"]["secretKeyRef"];
+    let secret = objects.get("Secret", reference["name"].as_str().unwrap());
+    assert!(secret["data"][reference["key"].as_str().unwrap()].is_string(), "{reference}");
 }
 
 #[test]
-fn the_rejection_of_e2e7a12_is_read_without_loss() {
-    let cluster = Objects::read(LAST).cluster("tuned");
-    let (uid, text) = cluster.annotations()["quorate.dev/configurations"].split_once('/').unwrap();
-    assert_eq!(Some(uid), cluster.metadata.uid.as_deref());
+fn a_rejection_is_read_without_loss() {
+    for objects in WITH_FEATURES.map(Objects::read) {
+        let failure = &objects.configurations("tuned")["candidate"]["failure"];
+        assert!(failure["message"].as_str().unwrap().contains(rejection::ERROR), "{failure}");
 
-    let recorded: Value = serde_json::from_str(text).unwrap();
-    assert!(
-        recorded["candidate"]["failure"]["message"]
-            .as_str()
-            .unwrap()
-            .contains(rejection::ERROR)
-    );
-    assert_eq!(json!(parse::<ConfigurationRecord>(&recorded)), recorded);
+        let status = objects.cluster("tuned").status.unwrap();
+        assert_eq!(status.reason(ConditionType::SpecApplied), Some(Reason::RolloutStopped));
+    }
+}
 
-    let status = cluster.status.unwrap();
-    assert_eq!(status.reason(ConditionType::SpecApplied), Some(Reason::RolloutStopped));
+#[test]
+fn the_generation_of_a_password_is_read_without_loss() {
+    let record = Objects::read(LAST).configurations("encrypted");
+    assert_eq!(record["passwordGenerations"], json!({ "twice": 1 }));
 }

@@ -1,4 +1,4 @@
-//! Compatibility with data that earlier builds stored and members that they left running. The current
+//! Compatibility with data that earlier builds stored, and with running clusters of the last release. The current
 //! binaries must read all of the data, without restarting or replacing a member.
 //!
 //! The `write` script in this directory created each fixture with the build that the fixture's directory is
@@ -16,6 +16,7 @@
 mod added_fields;
 mod backups;
 mod cluster_dir;
+mod encrypted;
 mod hosts;
 mod kubernetes;
 mod registrator;
@@ -33,6 +34,9 @@ use std::{
 
 use quorate_test::tree;
 use serde::Deserialize;
+
+/// The last release, which has the newest fixtures.
+const LAST: &str = "782ad6a";
 
 fn fixture(name: &str) -> PathBuf {
     tree::path("tests/formats").join(name)

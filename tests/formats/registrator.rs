@@ -1,6 +1,10 @@
 //! The keys that the registrator writes to etcd for containers.
 
-use std::{collections::BTreeMap, env, fs, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env, fs,
+    path::PathBuf,
+};
 
 use etcd_client::{LeaseGrantOptions, PutOptions};
 use quorate_plan::version::Minor;
@@ -14,22 +18,25 @@ use quorate_test::{
         registry::Registry,
     },
     tag,
+    up::last_release,
 };
+
+use crate::LAST;
 
 /// The prefix of the key by which registrators on the same host detect each other. The key's value has a
 /// random suffix.
-pub const SIGNATURES: &str = "quorate/registrator/";
+const SIGNATURES: &str = "quorate/registrator/";
 const TTL: i64 = 5;
 
 /// A fake Docker host with containers, and an etcd cluster.
-pub struct Host {
+struct Host {
     engine: Engine,
     etcd: Cluster,
-    pub registry: Registry,
+    registry: Registry,
 }
 
 impl Host {
-    pub async fn new() -> Self {
+    async fn new() -> Self {
         let etcd = Cluster::start(&binary(Minor::V3_6), 1, &[]);
         let registry = Registry::connect(&etcd.members[0].client_url).await;
         let engine = Engine::start(etcd.temp_dir.path());
@@ -43,7 +50,7 @@ impl Host {
     }
 
     /// Starts a registrator that writes keys of every format.
-    pub fn run(&self, binary: &str) -> RegistratorProcess {
+    fn run(&self, binary: &str) -> RegistratorProcess {
         let uri = self.etcd.members[0].client_url.replace("http://", "etcd://") + "/registrator";
         let ttl = format!("-ttl={TTL}");
         let outputs =
@@ -53,7 +60,7 @@ impl Host {
     }
 
     /// Returns all keys and values, without the random suffix of the signature.
-    pub async fn keys(&self) -> BTreeMap<String, String> {
+    async fn keys(&self) -> BTreeMap<String, String> {
         let mut all = self.registry.all("").await;
         for (_, value) in all
             .range_mut(SIGNATURES.to_owned()..)
@@ -66,7 +73,7 @@ impl Host {
 }
 
 /// Reads the fixture: the lease ID on the first line, then one key and its value on each line.
-pub fn fixture(commit: &str) -> (i64, BTreeMap<String, String>) {
+fn fixture(commit: &str) -> (i64, BTreeMap<String, String>) {
     let text = fs::read_to_string(path(commit)).unwrap();
     let (lease, keys) = text.split_once('\n').unwrap();
     let pair = |line: &str| {
@@ -77,21 +84,24 @@ pub fn fixture(commit: &str) -> (i64, BTreeMap<String, String>) {
     (lease.strip_prefix("lease ").unwrap().parse().unwrap(), keys.lines().map(pair).collect())
 }
 
-pub fn path(commit: &str) -> PathBuf {
+fn path(commit: &str) -> PathBuf {
     crate::fixture(commit).join("registrator.txt")
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_of_earlier_builds_stay_untouched_and_are_removed_with_their_containers() {
+    // Most builds wrote the same keys.
+    let commits = ["38b947e", "08effe3", "7304d5e", "2b27563", "a7114d8", "dc998d0", "e2e7a12", LAST];
+    let distinct = BTreeSet::from(commits.map(fixture));
+
     let mut checks = Vec::new();
-    for commit in ["38b947e", "08effe3", "7304d5e", "2b27563", "a7114d8", "dc998d0", "e2e7a12"] {
-        checks.push(assert_keys_are_taken_over(Host::new().await, commit));
+    for (lease, written) in distinct {
+        checks.push(assert_keys_are_taken_over(Host::new().await, lease, written));
     }
     futures::future::join_all(checks).await;
 }
 
-async fn assert_keys_are_taken_over(host: Host, commit: &str) {
-    let (lease, written) = fixture(commit);
+async fn assert_keys_are_taken_over(host: Host, lease: i64, written: BTreeMap<String, String>) {
     let granted = LeaseGrantOptions::new().with_id(lease);
     host.registry.client.lease_client().grant(TTL, Some(granted)).await.unwrap();
     for (key, value) in &written {
@@ -126,12 +136,9 @@ async fn assert_keys_are_taken_over(host: Host, commit: &str) {
 
 #[tag(soak, last_release)]
 #[tokio::test(flavor = "multi_thread")]
-async fn the_fixture_is_what_e2e7a12_writes() {
-    let released = env::var_os("QUORATE_RELEASED");
-    let released =
-        PathBuf::from(released.expect("set QUORATE_RELEASED to the output of scripts/build/earlier-release"));
+async fn the_fixture_is_what_the_last_release_writes() {
     let host = Host::new().await;
-    let _binary = host.run(released.join("quorate-registrator").to_str().unwrap());
+    let _binary = host.run(last_release().with_file_name("quorate-registrator").to_str().unwrap());
     eventually("all keys are written", async || {
         let keys = host.keys().await;
         ["/registrator/", "traefik/", SIGNATURES]
@@ -147,5 +154,5 @@ async fn the_fixture_is_what_e2e7a12_writes() {
         let lines = found.iter().map(|(key, value)| format!("{key} = {value}\n"));
         fs::write(path(commit), format!("lease {lease}\n{}", lines.collect::<String>())).unwrap();
     }
-    assert_eq!((lease, found), fixture(writing.as_deref().unwrap_or("e2e7a12")));
+    assert_eq!((lease, found), fixture(writing.as_deref().unwrap_or(LAST)));
 }

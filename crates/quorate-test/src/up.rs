@@ -323,11 +323,11 @@ pub(crate) fn built_quorate() -> PathBuf {
         .expect("cargo has built quorate")
 }
 
-/// Returns the `quorate` binary of an earlier release, which `scripts/test` builds.
-pub fn release(commit: &str) -> PathBuf {
-    std::env::var_os(format!("QUORATE_{}", commit.to_uppercase()))
-        .expect("run this test with scripts/test")
-        .into()
+/// Returns the `quorate` binary of the last release, which `scripts/test` builds for tests with the tag `last_release`.
+pub fn last_release() -> PathBuf {
+    let dir = std::env::var_os("QUORATE_RELEASED")
+        .expect("set QUORATE_RELEASED to the output of scripts/build/earlier-release");
+    Path::new(&dir).join("quorate")
 }
 
 /// Runs `quorate`, on the cluster directory `dir` if one is given.

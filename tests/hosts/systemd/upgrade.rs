@@ -6,7 +6,7 @@ use quorate_test::{
     etcd::wait_until,
     hosts::{Hosts, assert_refused, succeeded},
     tag,
-    up::release,
+    up::last_release,
     users::user,
 };
 
@@ -14,9 +14,9 @@ use super::{ALL, RATE, etcd_pids, on_all, reboot_leader};
 
 #[tag(soak, systemd_hosts, last_release, heavy)]
 #[test]
-fn an_upgrade_from_e2e7a12_restarts_no_member() {
+fn an_upgrade_from_the_last_release_restarts_no_member() {
     let mut hosts = Hosts::with_systemd(3);
-    let new = replace(&mut hosts.quorate, release("e2e7a12"));
+    let new = replace(&mut hosts.quorate, last_release());
     hosts.up("size: 3", 3);
     hosts.quorate = new;
     let (members, pids) = (hosts.wait_healthy(), etcd_pids(&hosts));

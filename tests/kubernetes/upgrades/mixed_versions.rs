@@ -1,4 +1,4 @@
-//! An operator of an earlier release beside the current one, as during an upgrade and a rollback.
+//! An operator of the last release beside the current one, as during an upgrade and a rollback.
 
 use std::{
     path::Path,
@@ -15,7 +15,7 @@ use quorate_test::{
     kubernetes::{PVC, namespace::TestNamespace, pools::Pool},
     ports::free_port,
     tag,
-    up::{quorate_path, release},
+    up::{last_release, quorate_path},
 };
 use serde_json::json;
 
@@ -25,88 +25,82 @@ use crate::{
     updates::node_pools::{is_rejected, postpone_retry},
 };
 
+const NEW_IMAGE: &str = "quorate:dev";
 const FINGERPRINT: &str = "quorate.dev/fingerprint";
 /// The number of revisions at which an extra backup is due.
 const AFTER_REVISIONS: usize = 5;
-
-#[tag(gate, no_operator, last_release)]
-#[test]
-fn an_operator_of_dc998d0_and_the_current_one_take_over_from_each_other() {
-    assert_operators_take_over(&release("dc998d0"), "3.6.18");
-}
+/// The default etcd version of the last release.
+const DEFAULT_VERSION: &str = "3.6.18";
 
 /// Each release begins to scale the cluster and is killed, and the other release finishes.
-fn assert_operators_take_over(old: &Path, default_version: &str) {
+#[tag(gate, no_operator, last_release, slow)]
+#[test]
+fn the_last_release_and_the_current_operator_take_over_from_each_other() {
     let scenario = Scenario::new("quorate-mixed");
+    let namespace = &scenario.namespace;
     let candidate = |binary: &Path, identity: &str| {
-        let namespaces = [scenario.namespace.kubectl.name()];
+        let namespaces = [namespace.kubectl.name()];
         Operator::start_binary(binary, &scenario.proxy, &namespaces, Script::default(), Some(identity))
     };
-    let mut leader = candidate(old, "old");
+
+    let old = candidate(&last_release(), "old");
     scenario.settled(3, SECONDS(150));
     scenario.write();
+    let missing = Pool::new(namespace, "missing");
+    reject_edit(namespace, &missing);
+    let pods = scenario.observe().pods;
+    let member_ids = scenario.member_ids();
 
-    for (binary, identity, from, to) in [(&*quorate_path(), "new", 3, 5), (old, "old-again", 5, 3)] {
-        let standby = candidate(binary, identity);
-        scenario.namespace.scale(to);
-        // Two surplus members are removed in quick succession, so a scale-in has to be interrupted at its drain.
-        let drains = || scenario.namespace.members().iter().any(|member| member.spec.draining.is_some());
-        scenario
-            .until("scaling has begun", SECONDS(60), |observed| observed.members.len() != from || drains());
-        assert!(standby.connection.writes().is_empty(), "{identity}: {:?}", standby.connection.writes());
-        std::mem::replace(&mut leader, standby).kill();
-        scenario.settled(to, SECONDS(150));
-        assert!(!leader.connection.writes().is_empty(), "{identity} did not take over");
-        let version = scenario.namespace.status("demo").version;
-        assert_eq!(
-            version.as_deref(),
-            Some(default_version),
-            "the cluster keeps the default of the old release"
-        );
-        scenario.write();
-    }
-    assert!(scenario.member_ids() <= 5, "etcd has had {} members", scenario.member_ids());
+    let new = candidate(&quorate_path(), "new");
+    interrupt_scaling(&scenario, 3, 5, old, &new);
+    let scaled = scenario.until("five members serve", SECONDS(240), |observed| {
+        observed.pods.len() == 5 && namespace.status("demo").ready_members == 5
+    });
+    assert!(!new.connection.writes().is_empty(), "the current operator did not take over");
+    assert!(is_rejected(&namespace.status("demo")));
+    assert_eq!(missing.pods(), 0, "the new members have the known-good configuration");
+    assert!(pods.is_subset(&scaled.pods), "{pods:?} became {:?}", scaled.pods);
+
+    namespace.apply("demo", "size: 5");
+    assert_eq!(scenario.settled(5, SECONDS(150)).pods, scaled.pods, "the revert restarts no member");
+    assert_eq!(namespace.status("demo").version.as_deref(), Some(DEFAULT_VERSION));
+    scenario.write();
+
+    let old = candidate(&last_release(), "old-again");
+    interrupt_scaling(&scenario, 5, 3, new, &old);
+    scenario.settled(3, SECONDS(150));
+    assert!(!old.connection.writes().is_empty(), "the last release did not take over");
+    assert_eq!(namespace.status("demo").version.as_deref(), Some(DEFAULT_VERSION));
+    scenario.write();
+
+    assert_eq!(scenario.member_ids(), member_ids + 2, "only the scale-out added members");
     scenario.assert_nothing_lost();
 }
 
-/// The edit passes its trial, so an operator that did not know of the rejection would give it to a member.
-#[tag(gate, no_operator, last_release)]
-#[test]
-fn an_edit_that_dc998d0_rejected_stays_rejected_until_it_is_reverted() {
-    let scenario = Scenario::new("quorate-mixed-rejection");
-    let namespace = &scenario.namespace;
-    let start = |binary: &Path| {
-        Operator::start_binary(binary, &scenario.proxy, &[namespace.kubectl.name()], Script::default(), None)
-    };
-    let missing = Pool::new(namespace, "missing");
-
-    let old = start(&release("dc998d0"));
-    scenario.settled(3, SECONDS(150));
-    scenario.write();
+/// Has the operator reject an edit that passes its trial. An operator that did not know of the rejection would give that
+/// edit to a member.
+fn reject_edit(namespace: &TestNamespace, missing: &Pool<'_>) {
     missing.select();
     namespace.wait("demo", "the edit is rejected", is_rejected);
     postpone_retry(namespace);
     namespace
         .wait("demo", "the member has returned", |status| missing.pods() == 0 && status.ready_members == 3);
-    old.kill();
-    let before = scenario.observe().pods;
+}
 
-    let _new = start(&quorate_path());
-    namespace.scale(5);
-    let scaled = scenario.until("five members serve", SECONDS(240), |observed| {
-        observed.pods.len() == 5 && namespace.status("demo").ready_members == 5
-    });
-    assert!(is_rejected(&namespace.status("demo")));
-    assert_eq!(missing.pods(), 0, "the new members have the known-good configuration");
-    assert!(before.is_subset(&scaled.pods), "{before:?} became {:?}", scaled.pods);
+/// Scales the cluster, and kills the leading operator once it has begun.
+fn interrupt_scaling(scenario: &Scenario, from: usize, to: i64, leader: Operator, standby: &Operator) {
+    scenario.namespace.scale(to);
 
-    namespace.apply("demo", "size: 5");
-    assert_eq!(scenario.settled(5, SECONDS(150)).pods, scaled.pods, "the revert restarts no member");
-    scenario.assert_nothing_lost();
+    // Two surplus members are removed in quick succession, so a scale-in has to be interrupted at its drain.
+    let drains = || scenario.namespace.members().iter().any(|member| member.spec.draining.is_some());
+    scenario.until("scaling has begun", SECONDS(60), |observed| observed.members.len() != from || drains());
+
+    assert!(standby.connection.writes().is_empty(), "{:?}", standby.connection.writes());
+    leader.kill();
 }
 
 /// The oldest clusters lack the Secret that records which source of certificates is in use.
-#[tag(gate, no_operator)]
+#[tag(soak, no_operator)]
 #[test]
 fn a_cluster_with_certificates_in_secrets_keeps_its_pods_without_a_record_of_their_source() {
     let spec = "size: 3\ntls: {peer: {mode: Secret, secretName: leaf}, \
@@ -168,60 +162,109 @@ impl Drop for OperatorWithImage {
     }
 }
 
-#[tag(gate, no_operator, last_release)]
+#[tag(gate, no_operator, last_release, slow)]
 #[test]
-fn a_cluster_of_e2e7a12_keeps_its_members_and_backups() {
-    const OLD_IMAGE: &str = "quorate:e2e7a12-dev";
-    const NEW_IMAGE: &str = "quorate:dev";
+fn an_upgrade_and_a_rollback_keep_the_members_the_spec_and_the_backups() {
     let namespace = TestNamespace::new("quorate-mixed-upgrade");
-    let extra = format!("extraBackups: {{afterRevisions: {AFTER_REVISIONS}, minInterval: 1s}}");
-    let backup =
-        format!("{{store: {{claimName: backups}}, schedule: 0 0 29 2 *, continuous: true, {extra}}}");
-    let spec =
-        format!("size: 3\ntls: {{peer: {{mode: Managed}}, client: {{mode: Managed}}}}\nbackup: {backup}");
+    let old_image = last_release_image();
     namespace.kubectl.must(&["apply", "--filename=-"], PVC);
-    namespace.apply("demo", &format!("{spec}\ndrainPolicy: Replace"));
+    namespace.apply("demo", &spec("drainPolicy: Evict"));
 
-    let old = OperatorWithImage::start(&release("e2e7a12"), OLD_IMAGE, &namespace);
+    let old = OperatorWithImage::start(&last_release(), &old_image, &namespace);
     wait_backed_up(&namespace);
-    let old_backup = take_extra_backup(&namespace);
-    let pods = member_pods(&namespace);
-    let backups = backup_uids(&namespace);
-    assert_eq!(pods.matches(OLD_IMAGE).count(), 3, "{pods}");
-    drop(old);
+    let first_backup = take_extra_backup(&namespace);
+    assert_eq!(member_pods(&namespace).matches(&old_image).count(), 3);
+
+    let new = take_over(&namespace, old, &quorate_path(), NEW_IMAGE, "drainPolicy: Replace");
+    assert_has_same_fingerprint(&take_extra_backup(&namespace), &first_backup);
+
+    // The earlier guards run the trial of an edit, and are replaced with their Pods.
+    let members = namespace.names();
+    namespace.apply("demo", &spec("etcd: {snapshotCount: 5000}"));
+    namespace.wait_applied();
+    assert_eq!(member_pods(&namespace).matches(NEW_IMAGE).count(), 3);
+    assert_eq!(namespace.names(), members);
+
+    let edit = "etcd: {snapshotCount: 5000}\ndrainPolicy: Replace";
+    let _old = take_over(&namespace, new, &last_release(), &old_image, edit);
+    assert_has_same_fingerprint(&take_extra_backup(&namespace), &first_backup);
+
+    let fields = "--output=jsonpath={.spec.drainPolicy} {.spec.bootstrap.from.drill}";
+    assert_eq!(namespace.kubectl.must(&["get", "etcd/demo", fields], ""), "Replace true");
+    assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "kept");
+}
+
+/// Returns the image of the last release, which has the name of that build's directory as its tag.
+fn last_release_image() -> String {
+    let binary = last_release();
+    format!("quorate:{}", binary.parent().unwrap().file_name().unwrap().display())
+}
+
+/// Returns the spec of a drill with TLS, a change log and extra backups, followed by `more` fields. The restore finds no backup.
+fn spec(more: &str) -> String {
+    let store = "store: {claimName: backups}";
+    let extra = format!("extraBackups: {{afterRevisions: {AFTER_REVISIONS}, minInterval: 1s}}");
+
+    format!(
+        "size: 3\n\
+         tls: {{peer: {{mode: Managed}}, client: {{mode: Managed}}}}\n\
+         bootstrap: {{from: {{{store}, optional: true, drill: true}}}}\n\
+         backup: {{{store}, schedule: 0 0 29 2 *, continuous: true, {extra}}}\n\
+         {more}"
+    )
+}
+
+/// Replaces the operator with another build, which must keep the Pods, the Secrets and the backups. `edit` is a change of the
+/// [`spec`] that restarts no member.
+fn take_over(
+    namespace: &TestNamespace,
+    previous: OperatorWithImage,
+    binary: &Path,
+    image: &str,
+    edit: &str,
+) -> OperatorWithImage {
+    wait_backed_up(namespace);
+    let pods = member_pods(namespace);
+    let secrets = secret_owners(namespace);
+    let backups = backup_uids(namespace);
+
+    drop(previous);
+    let operator = OperatorWithImage::start(binary, image, namespace);
 
     // Unlike the members, the recorder follows the operator's image.
-    let _new = OperatorWithImage::start(&quorate_path(), NEW_IMAGE, &namespace);
     let path = "--output=jsonpath={.items[*].spec.initContainers[0].image} {..containerStatuses[0].ready}";
     let recorder = || {
         namespace
             .kubectl
             .must(&["get", "pods", "--selector=quorate.dev/records", path], "")
     };
-    until("the recorder was replaced", recorder, |found| *found == format!("{NEW_IMAGE} true"));
-    wait_backed_up(&namespace);
-    assert_eq!(backup_uids(&namespace), backups, "no backup was repeated or deleted");
+    until("the recorder was replaced", recorder, |found| *found == format!("{image} true"));
+    wait_backed_up(namespace);
+    assert_eq!(backup_uids(namespace), backups, "no backup was repeated or deleted");
 
-    let new_backup = take_extra_backup(&namespace);
-    assert_eq!(
-        new_backup.annotations()[FINGERPRINT],
-        old_backup.annotations()[FINGERPRINT],
-        "a backup with another fingerprint counts as outdated"
-    );
-
-    // The status of a new generation can only come from the current operator.
-    namespace.apply("demo", &format!("{spec}\ndrainPolicy: Evict"));
+    // The status of a new generation can only come from the new operator.
+    namespace.apply("demo", &spec(edit));
     namespace.wait_applied();
     assert_eq!(namespace.status("demo").updated_members, 3);
-    assert_eq!(member_pods(&namespace), pods, "no member was restarted or replaced");
+    assert_eq!(member_pods(namespace), pods, "no member was restarted or replaced");
+    assert_eq!(secret_owners(namespace), secrets);
 
-    // The earlier guards run the trial of an edit, and are replaced with their Pods.
-    let members = namespace.names();
-    namespace.apply("demo", &format!("{spec}\netcd: {{snapshotCount: 5000}}"));
-    namespace.wait_applied();
-    assert_eq!(member_pods(&namespace).matches(NEW_IMAGE).count(), 3);
-    assert_eq!(namespace.names(), members);
-    assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "kept");
+    operator
+}
+
+fn assert_has_same_fingerprint(backup: &EtcdBackup, earlier: &EtcdBackup) {
+    assert_eq!(
+        backup.annotations()[FINGERPRINT],
+        earlier.annotations()[FINGERPRINT],
+        "a backup with another fingerprint counts as outdated"
+    );
+}
+
+/// Returns a line for each Secret, with its name, its UID and its owners. They decide whether the CAs outlive the cluster.
+fn secret_owners(namespace: &TestNamespace) -> String {
+    let fields = "{.metadata.name} {.metadata.uid} {.metadata.ownerReferences[*].uid}";
+    let path = format!("--output=jsonpath={{range .items[*]}}{fields}{{\"\\n\"}}{{end}}");
+    namespace.kubectl.must(&["get", "secrets", &path], "")
 }
 
 fn wait_backed_up(namespace: &TestNamespace) {

@@ -1,4 +1,4 @@
-//! The upgrade from the chart of a released build.
+//! The upgrade from the last release, and the rollback to it.
 
 mod mixed_versions;
 mod operator_chart;

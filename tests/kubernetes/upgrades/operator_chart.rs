@@ -1,4 +1,4 @@
-//! Further cases of [`crate::charts::operator_chart`].
+//! The operator's chart, from its installation in the last release to an upgrade, an uninstall and a reinstall.
 
 use std::time::Instant;
 
