@@ -69,16 +69,17 @@ pub fn all_keys(up: &Up) -> Vec<Key> {
 }
 
 /// Runs `quorate restore` for a new cluster.
-fn restore(store: &Path, flags: &[&str]) -> (Up, Output) {
-    let up = Up::prepare(&binary(Minor::V3_6), 3);
+fn restore(up: &Up, store: &Path, flags: &[&str]) -> Output {
     let (from, etcd, port) = (store.to_str().unwrap(), up.binary.path.to_str().unwrap(), up.port.to_string());
-    let output = up.command(&[&["restore", "--from", from, "--etcd", etcd, "--port", &port], flags].concat());
-    (up, output)
+    up.command(&[&["restore", "--from", from, "--etcd", etcd, "--port", &port], flags].concat())
 }
 
 pub fn restored(store: &Path, flags: &[&str]) -> Vec<Key> {
-    let (mut up, output) = restore(store, flags);
-    succeeded(output);
+    restored_into(Up::prepare(&binary(Minor::V3_6), 3), store, flags)
+}
+
+pub fn restored_into(mut up: Up, store: &Path, flags: &[&str]) -> Vec<Key> {
+    succeeded(restore(&up, store, flags));
     up.run();
     up.wait("a member is serving", SECONDS(180), |status| status.ready_members > 0);
     all_keys(&up)
@@ -160,11 +161,12 @@ fn what_format_1_does_not_record_is_not_guessed() {
     let store = store(FIRST);
     let [first, second] = ["after", "restored"].map(|name| target(FIRST, name).0);
     // Nothing says which cluster ID succeeds the other.
-    let (_, ambiguous) = restore(store.path(), &[]);
+    let up = Up::prepare(&binary(Minor::V3_6), 3);
+    let ambiguous = restore(&up, store.path(), &[]);
     [&first, &second].into_iter().for_each(|id| assert_refused(&ambiguous, 3, id));
     // Nothing says for how long the recorder ran after the last change.
     let later = target(FIRST, "time").1.parse::<jiff::Timestamp>().unwrap() + SECONDS(12);
-    assert_refused(&restore(store.path(), &["--timeline", &first, "--at", &later.to_string()]).1, 3, "");
+    assert_refused(&restore(&up, store.path(), &["--timeline", &first, "--at", &later.to_string()]), 3, "");
 }
 
 #[test]

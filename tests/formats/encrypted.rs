@@ -14,7 +14,7 @@ use quorate_test::{
 
 use crate::{
     LAST,
-    backups::{all_keys, manifests, restored, written},
+    backups::{all_keys, manifests, restored_into, written},
     cluster_dir::unpack_dir,
     fixture, lock_fixture_ports, unpack,
 };
@@ -55,7 +55,10 @@ fn a_cluster_continues_its_encrypted_change_log_and_keeps_its_passwords() {
         fs::remove_file(new).unwrap();
     }
     let identity = fixture("age-identity.txt");
-    assert_eq!(restored(&store, &["--identity", identity.to_str().unwrap()]), expected);
+    let copy = Up::prepare(&binary(Minor::V3_6), 3);
+    // With TLS, the directory's client certificate may read the keys.
+    copy.apply("auth: {mode: Enabled}", "");
+    assert_eq!(restored_into(copy, &store, &["--identity", identity.to_str().unwrap()]), expected);
 }
 
 fn is_backed_up(status: &ClusterStatus) -> bool {

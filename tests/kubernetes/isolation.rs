@@ -83,7 +83,8 @@ fn faults_of_a_password_the_backups_and_the_peer_service() {
 
     cluster.platform.kubectl.must(&["delete", "secret", "own"], "");
     cluster.reports("AuthReady", "cannot read the passwords").serves();
-    cluster.reports_long_password().stops_reporting("AuthReady");
+    cluster.platform.store_password(PASSWORD);
+    cluster.stops_reporting("AuthReady").reports_long_password();
     cluster.reports_broken_backups("{url: 's3://backups/etcd', secretName: away}");
 
     cluster.survives();

@@ -16,9 +16,10 @@ fn members_outlive_up_until_they_are_stopped() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
 
-    members_survive_a_killed_up_and_are_adopted_by_the_next(&mut up);
     a_reused_pid_is_not_mistaken_for_a_member(&mut up);
     ctrl_c_stops_the_members_and_keeps_their_data(&mut up);
+    // This case deletes a PID file, which the two above read.
+    members_survive_a_killed_up_and_are_adopted_by_the_next(&mut up);
     down_stops_members_whether_or_not_up_runs_and_wipes_on_request(&mut up);
 }
 

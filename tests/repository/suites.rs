@@ -28,6 +28,12 @@ fn the_filters_name_exactly_the_tags() {
     }
 }
 
+fn count_tests(source: &str) -> usize {
+    let macro_calls = source.split("test_versions!(").skip(1);
+    let versions = macro_calls.map(|call| call.split_once(';').unwrap().0.matches("V3_").count());
+    source.matches("#[test]").count() + versions.sum::<usize>()
+}
+
 /// Returns whether a module, or one of its children, has a test without the tag `soak`.
 fn is_in_gate(binary: &str, module: &str) -> bool {
     let dir = tree::path(&format!("tests/{binary}/{}", module.replace("::", "/")));
@@ -39,8 +45,7 @@ fn is_in_gate(binary: &str, module: &str) -> bool {
 
     files.iter().any(|file| {
         let text = fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
-        let mut items = text.split("\n\n");
-        items.any(|item| item.contains("#[test]") && !item.contains("#[tag(soak"))
+        count_tests(&text) > text.matches("#[tag(soak").count()
     })
 }
 

@@ -13,6 +13,7 @@ use quorate_test::{
     up::Up,
 };
 use rustix::process::Signal;
+use tokio::runtime::Runtime;
 
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -45,23 +46,28 @@ quorate_test::test_versions!(
 
 fn interrupted_membership_changes_are_completed(minor: Minor) {
     let up = Up::prepare(&binary(minor), 3);
-    runtime().block_on(async {
-        a_cluster_that_never_forms_is_bootstrapped_again_with_new_names(&up).await;
+    let runtime = runtime();
 
-        an_add_with_a_lost_response_is_not_repeated(&up).await;
-        shrink(&up).await;
+    run(&runtime, &up, a_cluster_that_never_forms_is_bootstrapped_again_with_new_names);
 
-        adding_the_same_learner_twice_is_idempotent(&up).await;
-        shrink(&up).await;
+    run(&runtime, &up, an_add_with_a_lost_response_is_not_repeated);
+    run(&runtime, &up, shrink);
 
-        a_learner_that_never_catches_up_is_replaced(&up).await;
-        shrink(&up).await;
+    run(&runtime, &up, adding_the_same_learner_twice_is_idempotent);
+    run(&runtime, &up, shrink);
 
-        a_learner_whose_directory_is_deleted_before_it_starts_is_replaced(&up).await;
-        shrink(&up).await;
+    run(&runtime, &up, a_learner_that_never_catches_up_is_replaced);
+    run(&runtime, &up, shrink);
 
-        the_cluster_recovers_from_a_removal_that_may_commit_late(&up).await;
-    });
+    run(&runtime, &up, a_learner_whose_directory_is_deleted_before_it_starts_is_replaced);
+    run(&runtime, &up, shrink);
+
+    run(&runtime, &up, the_cluster_recovers_from_a_removal_that_may_commit_late);
+}
+
+/// Gives a case a stack frame of its own. The unoptimized futures of all cases do not fit into one.
+fn run(runtime: &Runtime, up: &Up, case: impl AsyncFnOnce(&Up)) {
+    runtime.block_on(case(up));
 }
 
 async fn an_add_with_a_lost_response_is_not_repeated(up: &Up) {

@@ -79,7 +79,7 @@ fn a_user_gets_no_credentials_that_exceed_its_access(up: &mut Up) {
     // A user keeps the credentials that it has.
     up.apply("", &(user("billing", ACCESS) + &user("audit", READ_ALL)));
     wait(up, 3, "NotEnforced");
-    assert!(etcdctl(up, &billing, "put /billing/a 1").output().unwrap().status.success());
+    assert!(etcdctl(up, &billing, "put /billing/b 1").output().unwrap().status.success());
     assert!(!audit.exists());
 }
 
