@@ -190,10 +190,10 @@ fn a_bootstrap_source_that_is_down_fails_closed() {
     namespace.prepare();
     let from = "bootstrap: {from: {store: {url: 's3://backups/etcd', secretName: away}, optional: true}}";
 
-    // The first member's guard gives this reason after an attempt has failed, which is when it would start empty.
+    // The operator gives this reason after it has failed to read the store, which is when it would start empty.
     assert_fails_closed(&namespace, from, |status| {
-        assert!(status.ready_members == 0 && status.cluster_id.is_none(), "an empty cluster has started");
-        has_message(status, &["cannot restore the backup", "127.0.0.1:1"])
+        assert!(namespace.members().is_empty(), "a member was created");
+        has_message(status, &["no response from http://127.0.0.1:1", "retrying"])
     });
 }
 

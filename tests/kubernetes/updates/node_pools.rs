@@ -21,22 +21,15 @@ pub fn is_rejected(status: &ClusterStatus) -> bool {
     status.reason(ConditionType::SpecApplied) == Some(Reason::RolloutStopped)
 }
 
-/// Stores the rejection that hours of failed retries leave, whose next retry is six hours away. With a `pending` member, this
-/// does not wait for the edit to fail there.
-fn store_long_backoff(namespace: &TestNamespace, pending: Option<&str>) -> Result<(), String> {
+/// Stores the rejection that hours of failed retries leave, whose next retry is six hours away.
+fn store_long_backoff(namespace: &TestNamespace, member: &str) -> Result<(), String> {
     let cluster = namespace.wait_for(namespace.api::<EtcdCluster>().get("demo")).unwrap();
     let (uid, record) = cluster.annotations()[RECORD].split_once('/').unwrap();
     let mut record: Value = serde_json::from_str(record).unwrap();
 
     let candidate = &mut record["candidate"];
-    if let Some(member) = pending {
-        candidate["failure"] =
-            json!({"kind": "Placement", "member": member, "message": "no node", "at": Timestamp::now()});
-    }
-    if candidate["failure"].is_null() {
-        return Err(format!("the edit has not failed: {candidate}"));
-    }
-
+    candidate["failure"] =
+        json!({"kind": "Placement", "member": member, "message": "no node", "at": Timestamp::now()});
     candidate["hasPassedTrial"] = json!(false);
     candidate["failure"]["backoff"] = json!({"secs": 6 * 3600, "nanos": 0});
 
@@ -48,9 +41,11 @@ fn store_long_backoff(namespace: &TestNamespace, pending: Option<&str>) -> Resul
     if output.ok { Ok(()) } else { Err(output.err) }
 }
 
-/// Moves the retry of a rejected edit six hours away.
-pub fn postpone_retry(namespace: &TestNamespace) {
-    until("the retry was postponed", || store_long_backoff(namespace, None), Result::is_ok).unwrap();
+/// Selects a pool without nodes, and rejects that edit without the ten minutes in which its first Pod may wait for a node.
+pub fn select_and_reject(namespace: &TestNamespace, pool: &Pool<'_>) {
+    pool.select();
+    let pending = wait_for_pending_pod(namespace, pool);
+    until("the edit was rejected", || store_long_backoff(namespace, &pending), Result::is_ok).unwrap();
 }
 
 /// Waits until a member's Pod selects the pool, and returns the name of that Pod.
@@ -106,9 +101,7 @@ fn a_rejected_edit_is_applied_when_the_known_good_pool_is_gone() {
     put_key(&namespace);
     let members = namespace.names();
 
-    new.select();
-    let pending = wait_for_pending_pod(&namespace, &new);
-    until("the edit was rejected", || store_long_backoff(&namespace, Some(&pending)), Result::is_ok).unwrap();
+    select_and_reject(&namespace, &new);
     namespace.wait("demo", "the member has returned to the old pool", |status| {
         is_rejected(status) && old.pods() == 3 && status.ready_members == 3
     });

@@ -22,7 +22,7 @@ use serde_json::json;
 use crate::{
     migration::adoption::{etcdctl, until},
     operator_faults::{operator::Operator, scenario::Scenario, script::Script},
-    updates::node_pools::{is_rejected, postpone_retry},
+    updates::node_pools::{is_rejected, select_and_reject},
 };
 
 const NEW_IMAGE: &str = "quorate:dev";
@@ -77,12 +77,11 @@ fn the_last_release_and_the_current_operator_take_over_from_each_other() {
     scenario.assert_nothing_lost();
 }
 
-/// Has the operator reject an edit that passes its trial. An operator that did not know of the rejection would give that
+/// Rejects an edit that passes its trial. An operator that did not know of the rejection would give that
 /// edit to a member.
 fn reject_edit(namespace: &TestNamespace, missing: &Pool<'_>) {
-    missing.select();
+    select_and_reject(namespace, missing);
     namespace.wait("demo", "the edit is rejected", is_rejected);
-    postpone_retry(namespace);
     namespace
         .wait("demo", "the member has returned", |status| missing.pods() == 0 && status.ready_members == 3);
 }
