@@ -27,7 +27,7 @@ mutations! {
     /// Every voter looks healthy.
     GateOff: "the rest is a quorum", 4;
     /// Data looks present, and is not checked before etcd starts.
-    GuardOff: "no start on an emptied directory", 1;
+    GuardOff: "no start on an emptied directory", 4;
     /// Like `GuardOff`, but detected only by its effect on the data.
     GuardOffUnseen: "acknowledged write lost", 10;
     /// Learners get the state `new`.
@@ -57,7 +57,7 @@ mutations! {
     /// The outgoing voter of a move looks drained.
     PromoteBeforeDrain: "the additional voter is brief", 3;
     /// An unconfirmed member list is treated as confirmed.
-    HearsayTrusted: "unconfirmed list", 4;
+    HearsayTrusted: "unconfirmed list", 6;
     /// Two members are stopped together.
     TwoAtOnce: "one disruptive step", 0;
     /// Another voter looks like the leader.
@@ -65,7 +65,7 @@ mutations! {
     /// The pause between two disruptions is zero.
     NoPause: "a pause between two", 1;
     /// `spec.paused` is ignored.
-    PausedIgnored: "paused", 4;
+    PausedIgnored: "paused", 5;
     /// `Remove` is dropped.
     RemoveSwallowed: "converges when faults stop", 0;
     /// `Discard` is dropped.
@@ -75,19 +75,19 @@ mutations! {
     /// Data looks present while the process runs.
     LossOfMajorityUnseen: "hands off when a majority's data is lost", 125;
     /// Learners look like voters while data is lost.
-    ChangeWhileLearning: "one membership change", 34;
+    ChangeWhileLearning: "one membership change", 38;
     /// `Recreate` is dropped.
     RenewSwallowed: "converges when faults stop", 1;
     /// A restarted member gets the current spec.
-    StartedOnTheNewSpec: "a bad spec reaches one member", 1543;
+    StartedOnTheNewSpec: "a bad spec reaches one member", 1699;
     /// A rolling update applies the desired election timeout and heartbeat interval directly.
-    TimesAtOnce: "times go together", 5;
+    TimesAtOnce: "times go together", 4;
     /// A new member gets the desired election timeout and heartbeat interval directly.
-    JoinedOnTheNewSpec: "times go together", 29;
+    JoinedOnTheNewSpec: "times go together", 4;
     /// Members with outdated volumes look up to date.
     MisplacedUnseen: "settles only when all is as wanted", 0;
     /// Peer listeners switch from plaintext to TLS-only in a single round.
-    RoundSkipped: "every listed URL has a scheme that all members have", 9;
+    RoundSkipped: "every listed URL has a scheme that all members have", 37;
     /// Plaintext members look as if they listened on both schemes.
     UrlBeforeAllListen: "every listed URL has a scheme that all members have", 285;
     /// The cluster looks like a plaintext cluster while a member is added.
@@ -95,49 +95,49 @@ mutations! {
     /// Every member looks as if it trusted every CA.
     UsedBeforeAllTrust: "everybody trusts who signs", 8;
     /// Every certificate looks as if the current CA issued it.
-    DroppedBeforeReissued: "nothing is left that it signed", 673;
+    DroppedBeforeReissued: "nothing is left that it signed", 1070;
     /// The delay for clients to load certificates is zero.
-    SpreadNotWaitedFor: "clients get the time to fetch", 5;
+    SpreadNotWaitedFor: "clients get the time to fetch", 1;
     /// Certificates never look missing.
     MissingSecretUnseen: "hands off while certificates are missing", 90;
     /// A rolling update makes members trust only the newest CA.
-    TrustReplaced: "members that are up talk to each other", 5;
+    TrustReplaced: "members that are up talk to each other", 1;
     /// Client listeners switch from plaintext to TLS-only in a single round.
     ClientRoundSkipped: "clients reach all members under one scheme", 4;
     /// Certificates are never renewed.
     LeavesNotRenewed: "mutually trusting healthy voters are a quorum", 6;
     /// CAs look as if they never expired.
-    AuthorityNeverDue: "mutually trusting healthy voters are a quorum", 348;
+    AuthorityNeverDue: "mutually trusting healthy voters are a quorum", 55;
     /// A snapshot appears to exist for every version.
-    SnapshotNotWaitedFor: "a snapshot is kept before another minor version", 14;
+    SnapshotNotWaitedFor: "a snapshot is kept before another minor version", 8;
     /// Every process looks as if it took a raft snapshot.
-    RaftSnapshotsUnseen: "3.7 only after a raft snapshot under 3.6", 189;
+    RaftSnapshotsUnseen: "3.7 only after a raft snapshot under 3.6", 8;
     /// A downgrade looks enabled, and all storage versions look lowered.
-    DowngradeNotEnabled: "a downgrade is enabled before the first goes down", 8;
+    DowngradeNotEnabled: "a downgrade is enabled before the first goes down", 1;
     /// No downgrade looks enabled once all members have the version of the spec.
-    DowngradeForgotten: "nothing of a downgrade is left", 8;
+    DowngradeForgotten: "nothing of a downgrade is left", 13;
     /// A rejected version change looks valid.
-    RefusalIgnored: "a refused version touches nobody", 159;
+    RefusalIgnored: "a refused version touches nobody", 348;
     /// A new member gets the desired version directly.
-    JoinedInNewVersion: "minor versions are neighbours", 58;
+    JoinedInNewVersion: "minor versions are neighbours", 320;
     /// No comparison seems to be running.
-    ComparisonUnseen: "a comparison and a planned stop exclude each other", 5;
+    ComparisonUnseen: "a comparison and a planned stop exclude each other", 23;
     /// Diverged data looks identical.
-    DifferenceUnseen: "nobody is given up while the data differ", 245;
+    DifferenceUnseen: "nobody is given up while the data differ", 342;
     /// Every exit looks as if a full disk caused it, and no member can return to an earlier configuration.
-    FullDiskAssumed: "nobody is given up for a bad spec", 2311;
+    FullDiskAssumed: "nobody is given up for a bad spec", 165;
     /// No member looks as if it had served clients.
-    ClientsForgotten: "wiped only after the removal was read back", 5;
+    ClientsForgotten: "wiped only after the removal was read back", 150;
     /// A manually added member looks like a member that Quorate created.
-    AddedByHandTakenForOwn: "what a person added is left alone", 5;
+    AddedByHandTakenForOwn: "what a person added is left alone", 8;
     /// Unreachable members look as if they reported having no leader.
     UnheardTakenForFailed: "no cluster is given up unheard", 1192;
     /// The last report from an unreachable machine counts as current.
-    LastReportBelieved: "the status claims only what is known", 1;
+    LastReportBelieved: "the status claims only what is known", 2;
     /// The platform does not report unreachable machines.
     SilenceUnseen: "the status is never falsely green", 0;
     /// The message about an unreachable machine names no command.
-    SilenceUnnamed: "every wait ends or names its end", 8;
+    SilenceUnnamed: "every wait ends or names its end", 10;
     /// A member that does not respond makes the cluster look like a plaintext cluster.
     TlsFromResponses: "security weakens only if the spec says so", 1;
     /// No member is recreated while there is no quorum.
