@@ -95,7 +95,8 @@ fn a_duplicate_key_is_reported_and_the_oldest_container_keeps_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_label_with_nested_json_is_only_text() {
-    let nested = |name, port| Run::new(name, port).label(RAW_VALUE_KEY, &raw_value_chain());
+    let chain = raw_value_chain();
+    let nested = |name, port| Run::new(name, port).label(RAW_VALUE_KEY, &chain).label("team", "a");
     let mut fixture = Fixture::new().await;
 
     fixture.engine.put(&nested("listed", 8080));
