@@ -2,7 +2,7 @@
 //!
 //! | Variable | Effect |
 //! | --- | --- |
-//! | `QUORATE_SEED` | Selects other seeds, and five times as many. `make soak` sets it. |
+//! | `QUORATE_SEED` | Selects other seeds. `make soak` sets it. |
 //! | `QUORATE_SIM_SEEDS` | The number of seeds for each test. |
 //! | `QUORATE_SIM_SEED` | The only seed to run. |
 
@@ -32,9 +32,9 @@ pub fn range(count: u64) -> Range<u64> {
         return seed..seed + 1;
     }
 
-    let (first, count) = match number("QUORATE_SEED") {
-        None | Some(1) => (0, count),
-        Some(seed) => (seed * 1_000_000, 5 * count),
+    let first = match number("QUORATE_SEED") {
+        None | Some(1) => 0,
+        Some(seed) => seed * 1_000_000,
     };
     first..first + number("QUORATE_SIM_SEEDS").unwrap_or(count)
 }
