@@ -9,6 +9,7 @@
 )]
 #![allow(unreachable_pub, reason = "a binary exports nothing")]
 
+mod administrator;
 mod backups;
 mod cleanup;
 mod exit_codes;

@@ -10,6 +10,7 @@
 )]
 #![allow(unreachable_pub, reason = "a binary exports nothing")]
 
+mod administrator;
 mod admission;
 mod api_calls;
 mod backups;

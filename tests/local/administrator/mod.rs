@@ -16,12 +16,15 @@
 //! * After a damaged object or a downgrade, Quorate takes a new backup by itself. A full store takes a backup once older ones have
 //!   expired, and a clock jump lets none expire.
 //!
+//! [`access`] plays sequences of its own against a second model, of who may reach which keys.
+//!
 //! Clock jumps need libfaketime, and the full store needs permission to mount a tmpfs.
 //!
 //! The gate plays short sequences and one fixed seed, and `make soak` plays new seeds. If a new seed fails, the test
 //! leaves out actions while the same check fails, and prints the shortest sequence. A seed determines the actions but not
 //! the timing, so races need several runs. Add that sequence to this file, or its case to `tests/local/backups/`.
 
+mod access;
 mod actions;
 mod bad_days;
 mod checks;

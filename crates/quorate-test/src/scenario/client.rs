@@ -110,7 +110,7 @@ impl Login {
         })
     }
 
-    async fn connect(&self, Endpoint { url, server_name }: &Endpoint) -> Result<Client, Error> {
+    pub(super) async fn connect(&self, Endpoint { url, server_name }: &Endpoint) -> Result<Client, Error> {
         match self {
             Self::None => Client::connect([url], None).await,
             Self::Password { user, password } => {
@@ -143,7 +143,7 @@ pub fn read_files(root: &Path, dirs: &[&str]) -> Files {
         .collect()
 }
 
-fn file(files: &Files, name: &str) -> Result<String, String> {
+pub(super) fn file(files: &Files, name: &str) -> Result<String, String> {
     files
         .get(name)
         .cloned()

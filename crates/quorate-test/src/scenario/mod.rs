@@ -2,6 +2,7 @@
 //!
 //! Features that work alone can fail together, so each platform runs the scenario with several of [`Setup`]'s combinations.
 
+pub mod access;
 pub mod client;
 pub mod exit_codes;
 pub mod hosts;
