@@ -43,8 +43,8 @@ fn registered_with(container: &Container, owner: Owner<'_>, arguments: &[&str]) 
 
 #[test]
 fn a_binding_that_clients_can_reach_is_preferred() {
-    let refused =
-        "port 80 is published only on a loopback address, so it is not reachable at the -ip address";
+    let refused = "port 80 is published only on a loopback address, so it is not reachable at the -ip address; \
+                   publish it on that address too, or skip it with the label SERVICE_80_IGNORE=1";
     for (bindings, arguments, location) in [
         (
             [("127.0.0.1", "5432"), ("192.168.1.5", "5433")].as_slice(),

@@ -9,7 +9,7 @@ use quorate_registrator::{
     rules::Host,
     service::Service,
     service::services,
-    tags,
+    serving, tags,
     template::HttpResponses,
 };
 use serde_json::Value;
@@ -79,6 +79,10 @@ fn run(case: &Value, arguments: &[String]) -> Vec<(Service, String, String)> {
         None => Owner::None,
         Some(id) => others.get(id).map_or(Owner::Missing, Owner::Known),
     };
+    if serving::decide(&main.state, false, settings.policy).is_err() {
+        return Vec::new();
+    }
+
     let outputs = settings.outputs_of(&host.name);
     let entry = |service: Service| {
         let (key, value) = outputs[0].entry(&service).unwrap().unwrap();

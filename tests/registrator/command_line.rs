@@ -61,6 +61,21 @@ fn exit_codes_and_errors_match_the_original() {
 }
 
 #[test]
+fn every_flag_of_fayrus_registrator_is_accepted() {
+    // These are the flags of version 9.4.5, first with their defaults.
+    for arguments in [
+        "-ip= -internal=false -explicit=false -useIpFromLabel= -ip-from-container=false -ttl-refresh=0 -ttl=0 \
+         -tags= -trim-service-tags=false -resync=0 -deregister=always -retry-attempts=0 -retry-interval=2000 \
+         -cleanup=false etcd://h/p",
+        "-ip 10.9.17.201 -internal -explicit -useIpFromLabel ip -ip-from-container -ttl-refresh 10 -ttl 30 \
+         -tags a,b -trim-service-tags -resync 60 -deregister on-success -retry-attempts -1 -retry-interval 500 \
+         -cleanup etcd://h/p",
+    ] {
+        settings(&Vec::from_iter(arguments.split_whitespace()), &[]);
+    }
+}
+
+#[test]
 fn flags_are_parsed_like_go_flags() {
     for arguments in [
         ["-ip=10.9.17.201"].as_slice(),

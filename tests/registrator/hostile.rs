@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use quorate_registrator::{
     container::Container,
     layout::{BadKey, Format, Output, Prefix, key::digest},
-    rules::{Host, Rules},
+    rules::Host,
     tracked_containers::{KeyMapping, TrackedContainers},
 };
 use quorate_test::{
@@ -17,7 +17,7 @@ use crate::{address, lifecycle::Fixture};
 
 fn frame(outputs: Vec<Output>) -> KeyMapping {
     let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
-    KeyMapping { rules: Rules::default(), host, outputs, failed_retention: None }
+    KeyMapping { host, outputs, ..KeyMapping::default() }
 }
 
 fn output(format: Format, prefix: &str) -> Output {
@@ -36,11 +36,13 @@ fn container(id: &str, labels: &[(&str, &str)]) -> Container {
 
 fn keys(labels: &[(&str, &str)]) -> Result<Vec<String>, Vec<String>> {
     let mut known = TrackedContainers::new(frame(vec![output(Format::Plain, "registrator")]));
-    let update = known.put(container("e20f9c1a7656", labels), 0);
-    if update.refused.is_empty() {
+    known.put(container("e20f9c1a7656", labels), 0);
+
+    let refused = Vec::from_iter(known.take_notices().into_iter().flat_map(|notice| notice.refused));
+    if refused.is_empty() {
         Ok(known.desired_keys().entries.keys().map(|key| key.to_string()).collect())
     } else {
-        Err(update.refused)
+        Err(refused)
     }
 }
 
@@ -167,7 +169,7 @@ proptest! {
         one.env = env.iter().map(|(key, value)| format!("{key}={value}")).collect();
         one.name = name;
         one.image = image;
-        let news = known.put(one, 0);
+        known.put(one, 0);
         let desired = known.desired_keys();
         for (key, wanted) in &desired.entries {
             let prefix = Format::ALL.iter().find(|format| {
@@ -185,7 +187,8 @@ proptest! {
             }
         }
         // Every port is registered, or is reported as ignored or refused.
-        prop_assert!(!desired.entries.is_empty() || !news.refused.is_empty() || !news.ignored.is_empty());
+        let is_reported = known.take_notices().iter().any(|news| !news.refused.is_empty() || !news.ignored.is_empty());
+        prop_assert!(!desired.entries.is_empty() || is_reported);
     }
 
     #[tag(seeded)]

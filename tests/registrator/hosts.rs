@@ -64,12 +64,13 @@ async fn a_stale_docker_socket_makes_the_registrator_exit() {
     let mounted = rustix::fs::open(&*path, OFlags::PATH, Mode::empty()).unwrap();
     let host = format!("unix:///proc/{}/fd/{}", std::process::id(), mounted.as_raw_fd());
     stage.registrator = Some(stage.spawn(&[], &[("DOCKER_HOST", &host)]));
-    stage.expect(&["web"]).await;
+    stage.registrator().wait_for_log("added: ", 1).await;
     stage.engine.stop();
     stage.engine.serve();
     assert_eq!(stage.registrator().wait().code(), Some(1));
     let log = stage.registrator().log();
     assert!(log.contains("is stale because it was deleted or recreated"), "{log}");
+    assert!(log.contains("leaving this host's keys in etcd"), "{log}");
     let mut again = stage.spawn(&["-retry-attempts=-1"], &[("DOCKER_HOST", &host)]);
     assert_eq!(again.wait().code(), Some(1), "a stale socket must not be retried");
     // The keys remain for a registrator that starts with the new socket.

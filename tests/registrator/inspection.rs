@@ -132,7 +132,6 @@ async fn an_owner_that_cannot_be_inspected_is_not_retried_on_every_event() {
     stage.engine.put(&Run::new("owner", 8080));
     stage.engine.fail_inspect(&id_of("owner"), Some(InspectFailure::Fails));
     stage.engine.run(&guest("guest", &id_of("owner")));
-    // The warning about the guest starts with the same words as the Docker error.
     let error = format!("cannot inspect the container {} (Docker at", &id_of("owner")[..12]);
     let logged = async || stage.registrator.as_ref().unwrap().log().contains(&error);
     eventually("the inspection error is logged", logged).await;
@@ -165,7 +164,7 @@ async fn events_remove_the_keys_when_docker_no_longer_responds() {
     let listen = format!("127.0.0.1:{}", free_port());
     let stage = Fixture::new()
         .await
-        .serving(&["dies", "reloads", "stops"], &["-listen", &listen])
+        .serving(&["dies", "reloads", "stops"], &["-listen", &listen, "-deregister-on-stop=false"])
         .await;
     let is_ready = async |status| http_status(&format!("http://{listen}/readyz")) == Some(status);
     eventually("the registrator is ready", || is_ready(200)).await;

@@ -3,11 +3,7 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use quorate_plan::version::Minor;
-use quorate_registrator::{
-    container::Health,
-    rules::{Host, Rules},
-    tracked_containers::{KeyMapping, TrackedContainers},
-};
+use quorate_registrator::container::Health;
 use quorate_test::{
     etcd::{Cluster, binary},
     registrator::{
@@ -19,10 +15,7 @@ use quorate_test::{
 };
 use serde_json::json;
 
-use crate::{
-    address::container,
-    cases::{self, settings},
-};
+use crate::{address::container, cases, serving::tracked};
 
 /// A test host with a fake engine, a real etcd and a registrator.
 pub struct Fixture {
@@ -222,14 +215,7 @@ async fn on_success_keeps_the_key_of_a_failed_container_for_the_ttl() {
 
 #[test]
 fn the_key_of_a_failed_container_is_removed_at_its_deadline() {
-    let outputs = settings(&["etcd://h/registrator"]).outputs_of("host1");
-    let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
-    let mut known = TrackedContainers::new(KeyMapping {
-        host,
-        outputs,
-        failed_retention: Some(5_000),
-        ..KeyMapping::default()
-    });
+    let mut known = tracked("-deregister=on-success -lease-ttl=5");
     let mut web = container(&[("0.0.0.0", "8080")]);
     known.put(web.clone(), 0);
     (web.state.running, web.state.exit_code) = (false, 1);
@@ -242,10 +228,7 @@ fn the_key_of_a_failed_container_is_removed_at_its_deadline() {
 
 #[test]
 fn a_health_result_counts_until_the_next_result_or_the_next_run() {
-    let outputs = settings(&["etcd://h/registrator"]).outputs_of("host1");
-    let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
-    let rules = Rules { healthy_only: true, ..Rules::default() };
-    let mut known = TrackedContainers::new(KeyMapping { rules, host, outputs, failed_retention: None });
+    let mut known = tracked("");
 
     let history = [
         ("first run", Health::Starting, 0),
@@ -288,21 +271,15 @@ async fn keys_follow_pause_health_name_and_network_changes() {
         .registrator()
         .wait_for_log("has not passed its first health check yet", 1)
         .await;
-    let pause = |paused: bool| move |one: &mut serde_json::Value| one["State"]["Paused"] = json!(paused);
-    stage.engine.change(&id_of("web"), pause(true));
-    stage.engine.emit("pause", &id_of("web"), &[]);
+    stage.engine.set_paused(&id_of("web"), true);
     stage.expect(&["wired"]).await;
-    stage.engine.change(&id_of("web"), pause(false));
-    stage.engine.emit("unpause", &id_of("web"), &[]);
+    stage.engine.set_paused(&id_of("web"), false);
     stage.expect(&["wired", "web"]).await;
-    let health = |word: &str| {
-        let word = word.to_owned();
-        move |one: &mut serde_json::Value| one["State"]["Health"]["Status"] = json!(word)
-    };
-    stage.engine.change(&id_of("checked"), health("healthy"));
-    stage.engine.emit("health_status: healthy", &id_of("checked"), &[]);
+    stage.engine.check_health(&id_of("checked"), true);
     stage.expect(&["checked", "wired", "web"]).await;
-    stage.engine.change(&id_of("checked"), health("unhealthy"));
+    stage.engine.change(&id_of("checked"), |container| {
+        container["State"]["Health"] = json!({"Status": "unhealthy", "FailingStreak": 3});
+    });
     // Podman's form of the event.
     stage
         .engine
@@ -359,7 +336,7 @@ async fn the_stop_signal_removes_the_key() {
     stage
         .engine
         .change(&id_of("other"), |member| member["Config"]["StopTimeout"] = json!(1));
-    stage.start(&[]).await;
+    stage.start(&["-resync=1"]).await;
     stage.expect(&["other", "web"]).await;
     stage.engine.emit("kill", &id_of("web"), &[("signal", "1")]);
     stage.engine.emit("kill", &id_of("web"), &[("signal", "15")]);
@@ -367,10 +344,24 @@ async fn the_stop_signal_removes_the_key() {
     stage.engine.stop_container(&id_of("web"));
     stage.engine.run(&Run::new("web", 8080));
     stage.expect(&["other", "web"]).await;
-    // A container that ignores the signal is registered again after its stop timeout.
+
+    // `docker stop -t` may allow more time than the container's own stop timeout.
     stage.engine.emit("kill", &id_of("other"), &[("signal", "15")]);
     stage.expect(&["web"]).await;
-    stage.expect(&["other", "web"]).await;
+    stage.engine.wait_for_lists(4).await;
+    assert_eq!(stage.keys().await, [key("web")]);
+
+    // An outage of Docker does not cancel the signal.
+    stage.engine.stop();
+    stage.registrator().wait_for_log("cannot list the containers", 1).await;
+    stage.engine.serve();
+    stage.engine.run(&Run::new("late", 8082));
+    stage.engine.wait_for_lists(2).await;
+    stage.expect(&["late", "web"]).await;
+
+    // A restart does, even if its events are lost.
+    stage.engine.put(&Run::new("other", 9091));
+    stage.expect(&["late", "other", "web"]).await;
 }
 
 // life cycle: foreign-delete

@@ -6,7 +6,7 @@ use quorate_registrator::{
     service::services,
 };
 
-use crate::address::container;
+use crate::{address::container, cases::settings};
 
 /// Returns the service names for 53/tcp and 53/udp, or `None` for a port that is not registered.
 fn names(env: &[(&str, &str)]) -> [Option<String>; 2] {
@@ -55,5 +55,22 @@ fn service_ignore_applies_unless_its_value_is_false() {
         (&[("SERVICE_53_tcp_IGNORE", "true")], [false, true]),
     ] {
         assert_eq!(names(env).map(|name| name.is_some()), registered, "{env:?}");
+    }
+}
+
+#[test]
+fn trim_service_tags_trims_only_the_tags_of_the_container() {
+    let mut web = container(&[("0.0.0.0", "8080")]);
+    web.env = vec!["SERVICE_TAGS=a b, c\n, ".into()];
+    web.extra_tags = " d".into();
+
+    for (flag, expected) in [
+        ("-trim-service-tags", [" d", "a b", "c"].as_slice()),
+        ("-trim-service-tags=false", &[" ", " c\n", " d", "a b"]),
+    ] {
+        let rules = settings(&[flag, "-ip=10.9.17.201", "etcd://h/p"]).rules;
+        let mut found = services(&web, Owner::None, &rules, &Host::default()).unwrap().services;
+        found[0].tags.sort();
+        assert_eq!(found[0].tags, expected, "{flag}");
     }
 }

@@ -7,7 +7,7 @@ use quorate_etcd::{Endpoint, MemberClient, http::Http};
 use quorate_plan::version::Minor;
 use quorate_registrator::{
     diff::{DesiredKey, Entries},
-    etcd::writer::Writer,
+    etcd::writer::{Exit, Writer},
     metrics::Metrics,
 };
 use quorate_test::{
@@ -28,7 +28,7 @@ const KEY: &str = "/registrator/web/host1:web:80";
 /// A running writer for `host1`.
 pub struct Running {
     desired: watch::Sender<Option<Arc<Entries>>>,
-    leave: oneshot::Sender<()>,
+    leave: oneshot::Sender<Exit>,
     pub task: JoinHandle<()>,
     metrics: Metrics,
 }
@@ -57,7 +57,7 @@ impl Running {
     }
 
     pub async fn leave(self) {
-        self.leave.send(()).unwrap();
+        self.leave.send(Exit::Requested).unwrap();
         self.task.await.unwrap();
     }
 

@@ -65,8 +65,10 @@ pub(super) fn reach(
         (Some(name), _) => {
             let port = &port.number;
             let name = short(name);
-            let reason = format!("port {port}: cannot inspect the container {name}, whose network it shares");
-            return Err(Ignored::warning(reason));
+            return Err(Ignored::warning(format!(
+                "port {port}: the container {name}, whose network it shares, is not running or cannot be \
+                 inspected; start that container, and then restart this one"
+            )));
         }
     };
 
@@ -99,8 +101,11 @@ pub(super) fn reach(
     }
 
     if bindings.iter().any(|binding| !binding.is_routed()) {
-        let message = "is published only on a loopback address, so it is not reachable at the -ip address";
-        return Err(Ignored::warning(format!("port {} {message}", port.number)));
+        let port = &port.number;
+        return Err(Ignored::warning(format!(
+            "port {port} is published only on a loopback address, so it is not reachable at the -ip address; \
+             publish it on that address too, or skip it with the label SERVICE_{port}_IGNORE=1"
+        )));
     }
 
     if let Some(network) = lan_network(container, port) {

@@ -31,8 +31,8 @@ impl AddressMode {
         attached: &Container,
         rules: &Rules,
     ) -> Result<Self, Ignored> {
-        let network = label(container, NETWORK_LABEL);
-        let (internal, published_only) = match label(container, MODE_LABEL) {
+        let network = container.label(NETWORK_LABEL);
+        let (internal, published_only) = match container.label(MODE_LABEL) {
             None => (rules.internal || network.is_some(), rules.published_only),
             Some("internal") => (true, false),
             Some("internal-published") => (true, true),
@@ -66,13 +66,4 @@ impl AddressMode {
             published_only: published_only && !attached.uses_host_network(),
         })
     }
-}
-
-/// Returns the trimmed value of a label. An empty label counts as unset.
-fn label<'a>(container: &'a Container, name: &str) -> Option<&'a str> {
-    container
-        .labels
-        .get(name)
-        .map(|text| text.trim())
-        .filter(|text| !text.is_empty())
 }

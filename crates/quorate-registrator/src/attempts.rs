@@ -14,18 +14,21 @@ const REDIAL_TIME: Duration = Duration::from_secs(10);
 const REDIAL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The connection attempts at startup. Docker and etcd share the limit of `-retry-attempts`.
-pub(super) struct Attempts<'a> {
-    settings: &'a Settings,
+pub(super) struct Attempts {
+    /// The number of retries, or `None` to retry forever.
+    limit: Option<u64>,
+    interval: Duration,
     retries: u64,
     started: Instant,
     has_redialed: bool,
     last_cause: LastError,
 }
 
-impl<'a> Attempts<'a> {
-    pub(super) fn new(settings: &'a Settings) -> Self {
+impl Attempts {
+    pub(super) fn new(settings: &Settings) -> Self {
         Self {
-            settings,
+            limit: settings.retry_attempts,
+            interval: settings.retry_interval,
             retries: 0,
             started: Instant::now(),
             has_redialed: false,
@@ -34,16 +37,13 @@ impl<'a> Attempts<'a> {
     }
 
     pub(super) fn announce(&self) {
-        let limit = self
-            .settings
-            .retry_attempts
-            .map_or("infinity".to_owned(), |limit| limit.to_string());
+        let limit = self.limit.map_or("infinity".to_owned(), |limit| limit.to_string());
         tracing::info!("Connecting to backend ({}/{limit})", self.retries);
     }
 
     /// Pauses after `server` was unreachable. Returns whether the first attempt continues.
     pub(super) async fn redial(&mut self, server: &str) -> bool {
-        let retries_forever = self.settings.retry_attempts.is_none();
+        let retries_forever = self.limit.is_none();
         if retries_forever || self.retries > 0 || self.started.elapsed() >= REDIAL_TIME {
             return false;
         }
@@ -59,7 +59,7 @@ impl<'a> Attempts<'a> {
 
     /// Waits for the next attempt, and returns whether there is one. Warns only if the cause has changed.
     pub(super) async fn retry(&mut self, cause: &str, message: &str) -> bool {
-        if self.settings.retry_attempts.is_some_and(|limit| self.retries >= limit) {
+        if self.limit.is_some_and(|limit| self.retries >= limit) {
             return false;
         }
 
@@ -71,7 +71,7 @@ impl<'a> Attempts<'a> {
         }
 
         self.retries += 1;
-        sleep(self.settings.retry_interval).await;
+        sleep(self.interval).await;
         if is_new {
             self.announce();
         }

@@ -49,8 +49,11 @@ pub struct State {
     pub running: bool,
     /// Whether the container is paused.
     pub paused: bool,
-    /// The health status, or `None` if the container has no health check.
+    /// The result of the health check, or `None` if the container has no health check.
     pub health: Option<Health>,
+    /// Whether Docker reports `unhealthy` without such a result, as it does after a pause. It then sends no
+    /// event when the health check does fail.
+    pub hides_failures: bool,
     /// The exit code, once the container has exited.
     pub exit_code: i64,
     /// The start time as Docker reports it. It distinguishes one run of the container from the next.
@@ -66,7 +69,7 @@ pub struct State {
 pub enum Health {
     /// The check has no result yet.
     Starting,
-    /// The last check passed.
+    /// A check has passed, and too few have failed since.
     Healthy,
     /// Several checks in a row failed.
     Unhealthy,
@@ -149,6 +152,11 @@ impl Container {
     /// Returns the ID or name of the container whose network this container shares.
     pub fn network_owner(&self) -> Option<&str> {
         self.network_mode.strip_prefix("container:")
+    }
+
+    /// Returns the trimmed value of a label. An empty label counts as unset.
+    pub(super) fn label(&self, name: &str) -> Option<&str> {
+        self.labels.get(name).map(|text| text.trim()).filter(|text| !text.is_empty())
     }
 
     /// Returns whether the container runs a service of a Compose project.

@@ -38,6 +38,11 @@ pub(super) fn is_unspecified(text: &str) -> bool {
     ip(text).is_some_and(|ip| ip.is_unspecified())
 }
 
+/// Returns whether `text` is `localhost` or a loopback address.
+pub(super) fn is_loopback_host(text: &str) -> bool {
+    text == "localhost" || is_loopback(text)
+}
+
 pub(super) fn is_loopback(text: &str) -> bool {
     ip(text).is_some_and(|ip| ip.is_loopback())
 }

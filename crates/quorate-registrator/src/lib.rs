@@ -5,8 +5,8 @@
 //! ```
 //!
 //! The decisions are pure: [`service`] turns a container into services, [`layout`] turns services into keys,
-//! and [`diff`] compares the keys with etcd's. [`docker`] and [`etcd`] hold the clients of those systems.
-//! This crate does not depend on kube.
+//! [`serving`] decides whether the container's state allows keys, and [`diff`] compares the keys with etcd's.
+//! [`docker`] and [`etcd`] hold the clients of those systems. This crate does not depend on kube.
 //!
 //! ```
 //! use quorate_registrator::layout::Prefix;
@@ -37,9 +37,12 @@ mod listen;
 mod metadata;
 pub mod metrics;
 mod namespace;
+mod report;
 pub mod rules;
 mod run;
 pub mod service;
+pub mod serving;
+mod signals;
 mod sync;
 pub mod tags;
 pub mod template;

@@ -160,7 +160,11 @@ fn port_in_name_key(key: &str) -> Option<Port> {
     is_valid.then_some(port)
 }
 
-fn is_false(text: &str) -> bool {
+pub(super) fn is_true(text: &str) -> bool {
+    ["true", "yes", "1"].iter().any(|word| text.eq_ignore_ascii_case(word))
+}
+
+pub(super) fn is_false(text: &str) -> bool {
     ["false", "no", "0"].iter().any(|word| text.eq_ignore_ascii_case(word))
 }
 

@@ -15,8 +15,13 @@ use prometheus_client::{
 };
 use quorate_telemetry::{Register, http::Monitored};
 
+use crate::serving::Reason;
+
 /// The name of a label and its value.
 type Label = [(&'static str, &'static str); 1];
+
+/// The name of a container without keys, and the reason.
+type UnregisteredLabels = [(&'static str, String); 2];
 
 /// The registrator's metrics. Clones share the same values.
 #[derive(Debug, Clone)]
@@ -24,6 +29,8 @@ pub struct Metrics {
     registry: Arc<Registry>,
     services: Family<Label, Gauge>,
     containers: Gauge,
+    /// The lock keeps a scrape from seeing the series while they are replaced.
+    unregistered: Arc<Mutex<Family<UnregisteredLabels, Gauge>>>,
     events: Counter,
     streams: Counter,
     passes: Family<Label, Counter>,
@@ -55,7 +62,11 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(180);
 impl Default for Metrics {
     fn default() -> Self {
         let mut all = Registry::with_prefix("registrator");
+        let help = "1 for each running container that lacks its keys, with the reason";
+        let unregistered = all.add("unregistered_containers", help);
+
         Self {
+            unregistered: Arc::new(Mutex::new(unregistered)),
             services: all.add("services", "Number of this host's service keys, by state"),
             containers: all.add("containers", "Number of containers that the registrator tracks"),
             events: all.add("events", "Container events received from Docker"),
@@ -86,6 +97,20 @@ impl Metrics {
         self.containers.set(gauge_value(containers));
         self.services("duplicate", duplicates);
         self.services("refused", refused);
+    }
+
+    /// Sets the running containers that lack their keys, each with its name and the reason.
+    pub fn unregistered<'a>(&self, containers: impl IntoIterator<Item = (&'a str, Reason)>) {
+        let family = self.unregistered.lock();
+        family.clear();
+
+        for (name, reason) in containers {
+            // The encoder escapes nothing. Docker and Podman allow no such character in a name.
+            let name = name.replace(['"', '\\', '\n'], "_");
+            family
+                .get_or_create(&[("name", name), ("reason", reason.name().to_owned())])
+                .set(1);
+        }
     }
 
     /// Sets the numbers of registered keys and of keys that another writer owns.
@@ -183,6 +208,7 @@ impl Metrics {
             expiry.map_or(0, |expiry| expiry.saturating_duration_since(Instant::now()).as_secs());
         self.lease.set(i64::try_from(seconds_left).unwrap_or(i64::MAX));
 
+        let _unregistered = self.unregistered.lock();
         let mut text = String::new();
         encode(&mut text, &self.registry)?;
         Ok(text)

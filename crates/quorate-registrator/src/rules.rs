@@ -16,15 +16,14 @@ pub struct Rules {
     pub ip_label: Option<String>,
     /// `-network`: the network whose address `-internal` uses.
     pub network: Option<String>,
-    /// `-health`: register a container only while its health check passes.
-    pub healthy_only: bool,
-    /// `-pause=remove`: deregister a container while it is paused.
-    pub unless_paused: bool,
     /// `-published-only`: with `-internal`, skip the ports that are not published.
     pub published_only: bool,
     /// `-compose-project`: register only the services of this Compose project.
     pub compose_project: Option<String>,
-    /// Whether every etcd endpoint is on loopback, so that the clients may be on this host too.
+    /// `-trim-service-tags`: remove the whitespace around each tag of `SERVICE_TAGS`.
+    pub trim_service_tags: bool,
+    /// Whether etcd has only loopback addresses, so that all its clients are on this host. The configured
+    /// endpoints give the initial value, and the member list corrects it.
     pub is_etcd_on_loopback: bool,
 }
 
@@ -32,6 +31,11 @@ impl Rules {
     /// Returns the address or host name that replaces the host's detected address.
     pub(super) fn forced_ip(&self) -> Option<&str> {
         self.ip.as_deref().filter(|ip| !family::is_unspecified(ip))
+    }
+
+    /// Returns whether etcd's member list decides what becomes of a loopback address.
+    pub(super) fn depends_on_members(&self) -> bool {
+        self.is_etcd_on_loopback && self.forced_ip().is_none_or(family::is_loopback_host)
     }
 
     /// Returns the address family of `-ip` or `-ip-family`.

@@ -17,13 +17,14 @@ use super::{
     docker::{Engine, EngineError},
     etcd::{
         CallError, Diagnosis, Kind, diagnose,
-        writer::{DesiredKeysReceiver, Source, Writer},
+        writer::{DesiredKeysReceiver, Exit, Source, Writer},
     },
     host,
     listen::listen,
     metrics::Metrics,
     namespace,
-    sync::{SyncLoop, inspect, log_problems},
+    report::Report,
+    sync::{Channels, SyncLoop, inspect},
     tracked_containers::{KeyMapping, TrackedContainers},
     warnings,
 };
@@ -31,6 +32,9 @@ use super::{
 /// How long a registrator that leaves its keys in place follows the containers after its own stop signal. When
 /// Docker shuts down, the other containers receive their stop signals at about the same time.
 const LINGER_TIME: Duration = Duration::from_secs(1);
+
+/// How long `-dry-run` waits for etcd's member list.
+const PREVIEW_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Names the flag that would have outlasted an outage of Docker or etcd.
 const RETRY_ADVICE: &str = "; to keep trying at startup, set -retry-attempts=-1";
@@ -60,7 +64,7 @@ pub(crate) enum RunError {
 /// # Errors
 /// Returns an error if startup still fails after `-retry-attempts` retries, or if the Docker socket becomes
 /// stale.
-pub(crate) async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), RunError> {
+pub(crate) async fn run(mut settings: Settings, stop: impl Future<Output = ()>) -> Result<(), RunError> {
     let metrics = Metrics::default();
     // Dropping the set on return aborts the HTTP server.
     let mut serving = JoinSet::new();
@@ -72,27 +76,36 @@ pub(crate) async fn run(settings: Settings, stop: impl Future<Output = ()>) -> R
 
     tokio::pin!(stop);
     let mut attempts = Attempts::new(&settings);
-    let (source, frame) = tokio::select! {
+    let source = tokio::select! {
         started = begin(&settings, &mut attempts) => started?,
         () = &mut stop => return Ok(()),
     };
     let has_own_network = source.has_own_network;
-    let warnings = warnings::find(&settings, has_own_network).await;
-
     let engine = source.engine.clone();
-    let containers = TrackedContainers::new(frame).running_in(source.container.clone());
+
+    let (runs, run_updates) = watch::channel(Vec::new());
+    let mut writer = Writer::for_engine(&settings, &source, run_updates, metrics.clone());
+
+    // The member list precedes the containers, so that the first keys hold no wrong loopback address.
+    tokio::select! {
+        listed = list_members(&mut writer, &settings, has_own_network, &mut attempts) => listed?,
+        () = &mut stop => return Ok(()),
+    }
+    let is_etcd_on_loopback = writer.watch_loopback();
+    settings.rules.is_etcd_on_loopback = *is_etcd_on_loopback.borrow();
+
+    let warnings = warnings::find(&settings, has_own_network).await;
+    let containers = track_containers(&settings, source);
     if settings.dry_run {
         log_warnings(&warnings);
         return dry_run(&engine, containers).await;
     }
 
     let (desired, updates) = watch::channel(None);
-    let (runs, run_updates) = watch::channel(Vec::new());
-    let mut writer = Writer::for_engine(&settings, source, run_updates, metrics.clone());
-
     let (event_sender, events) = mpsc::unbounded_channel();
     let listening = listen(engine.clone(), event_sender, metrics.clone());
-    let sync_loop = SyncLoop::new(settings.clone(), engine, containers, metrics, desired, runs, events);
+    let channels = Channels { events, is_etcd_on_loopback, desired, runs };
+    let sync_loop = SyncLoop::new(settings.clone(), engine, containers, metrics, channels);
     let following = async {
         tokio::select! {
             error = listening => RunError::from(error),
@@ -110,23 +123,32 @@ pub(crate) async fn run(settings: Settings, stop: impl Future<Output = ()>) -> R
     log_warnings(&warnings);
 
     let (shutdown, on_shutdown) = oneshot::channel();
-    // After an error, dropping the set aborts the writer, which leaves the keys for the next registrator.
     let mut writing = JoinSet::new();
     writing.spawn(writer.run(updates, on_shutdown));
-    tokio::select! {
-        () = &mut stop => {}
-        error = &mut following => return Err(error),
+    let result = tokio::select! {
+        () = &mut stop => Ok(()),
+        error = &mut following => Err(error),
         _ = writing.join_next() => return Err(RunError::WriterEnded),
-    }
+    };
 
-    if settings.on_stop && !settings.on_exit {
+    if result.is_ok() && settings.policy.removes_stopping && !settings.on_exit {
         let _ = timeout(LINGER_TIME, following).await;
     }
 
     // The writer stops within a second.
-    let _ = shutdown.send(());
+    let _ = shutdown.send(if result.is_ok() { Exit::Requested } else { Exit::Failed });
     writing.join_next().await;
-    Ok(())
+    result
+}
+
+fn track_containers(settings: &Settings, source: Source) -> TrackedContainers {
+    let mapping = KeyMapping {
+        rules: settings.rules.clone(),
+        policy: settings.policy,
+        outputs: settings.outputs_of(&source.host.name),
+        host: source.host,
+    };
+    TrackedContainers::new(mapping).running_in(source.container)
 }
 
 fn log_warnings(warnings: &[String]) {
@@ -135,45 +157,83 @@ fn log_warnings(warnings: &[String]) {
     }
 }
 
+/// Reads etcd's member list at startup, if it decides what becomes of a loopback address.
+async fn list_members(
+    writer: &mut Writer,
+    settings: &Settings,
+    has_own_network: bool,
+    attempts: &mut Attempts,
+) -> Result<(), RunError> {
+    if !settings.rules.depends_on_members() {
+        return Ok(());
+    }
+
+    // A preview must also work without etcd.
+    if settings.dry_run {
+        if !matches!(timeout(PREVIEW_TIMEOUT, writer.list_members()).await, Ok(Ok(()))) {
+            tracing::warn!("cannot list etcd's members, so this preview assumes that they are on loopback");
+        }
+        return Ok(());
+    }
+
+    while let Err(error) = writer.list_members().await {
+        wait_for_retry(error, &settings.etcd, has_own_network, attempts).await?;
+    }
+    Ok(())
+}
+
 /// Claims the host name in etcd. The containers are synced first, because they identify a predecessor.
 async fn claim_host(
     writer: &mut Writer,
     updates: &DesiredKeysReceiver,
     access: &Access,
     has_own_network: bool,
-    attempts: &mut Attempts<'_>,
+    attempts: &mut Attempts,
 ) -> Result<(), RunError> {
     writer.wait_for_keys(updates).await;
 
-    while let Err(mut error) = writer.prepare().await {
-        let mut cause = error.to_string();
-        let mut may_be_outage = false;
-        if error.kind == Kind::Away {
-            let diagnosis = diagnose(access, &error.endpoint, has_own_network).await;
-            may_be_outage = diagnosis.may_be_outage();
-            cause = diagnosis.to_string();
-            error.what = "connect to etcd";
-            error.message = match diagnosis {
-                Diagnosis::NotServing => format!("{}; {cause}", error.message),
-                _ => cause.clone(),
-            };
-        }
-
-        if may_be_outage && attempts.redial("etcd").await {
-            continue;
-        }
-        if !attempts.retry(&cause, &error.to_string()).await {
-            if may_be_outage {
-                error.message.push_str(RETRY_ADVICE);
-            }
-            return Err(error.into());
-        }
+    while let Err(error) = writer.prepare().await {
+        wait_for_retry(error, access, has_own_network, attempts).await?;
     }
     Ok(())
 }
 
+/// Waits for the next attempt after an etcd call has failed at startup. If there is none, returns the error with
+/// its diagnosis.
+async fn wait_for_retry(
+    mut error: CallError,
+    access: &Access,
+    has_own_network: bool,
+    attempts: &mut Attempts,
+) -> Result<(), CallError> {
+    let mut cause = error.to_string();
+    let mut may_be_outage = false;
+    if error.kind == Kind::Away {
+        let diagnosis = diagnose(access, &error.endpoint, has_own_network).await;
+        may_be_outage = diagnosis.may_be_outage();
+        cause = diagnosis.to_string();
+        error.what = "connect to etcd";
+        error.message = match diagnosis {
+            Diagnosis::NotServing => format!("{}; {cause}", error.message),
+            _ => cause.clone(),
+        };
+    }
+
+    if may_be_outage && attempts.redial("etcd").await {
+        return Ok(());
+    }
+    if attempts.retry(&cause, &error.to_string()).await {
+        return Ok(());
+    }
+
+    if may_be_outage {
+        error.message.push_str(RETRY_ADVICE);
+    }
+    Err(error)
+}
+
 /// Connects to Docker, with the configured retries.
-async fn connect_with_retries(settings: &Settings, attempts: &mut Attempts<'_>) -> Result<Source, RunError> {
+async fn connect_with_retries(settings: &Settings, attempts: &mut Attempts) -> Result<Source, RunError> {
     loop {
         let mut error = match connect(settings).await {
             Ok(source) => return Ok(source),
@@ -195,8 +255,8 @@ async fn connect_with_retries(settings: &Settings, attempts: &mut Attempts<'_>) 
     }
 }
 
-/// Logs the configuration, connects to Docker, and determines how containers map to keys.
-async fn begin(settings: &Settings, attempts: &mut Attempts<'_>) -> Result<(Source, KeyMapping), RunError> {
+/// Logs the configuration, and connects to Docker.
+async fn begin(settings: &Settings, attempts: &mut Attempts) -> Result<Source, RunError> {
     if let Some(ip) = settings.rules.forced_ip() {
         tracing::info!("Forcing host IP to {ip}");
     }
@@ -218,13 +278,7 @@ async fn begin(settings: &Settings, attempts: &mut Attempts<'_>) -> Result<(Sour
         log_unstable_host_name(&name, settings);
     }
 
-    let frame = KeyMapping {
-        rules: settings.rules.clone(),
-        host: source.host.clone(),
-        outputs: settings.outputs_of(&name),
-        failed_retention: failed_container_ttl(settings),
-    };
-    Ok((source, frame))
+    Ok(source)
 }
 
 fn log_unstable_host_name(name: &str, settings: &Settings) {
@@ -238,19 +292,6 @@ fn log_unstable_host_name(name: &str, settings: &Settings) {
             "the host name {name:?} looks like a container ID, so the keys will change when the container is \
              recreated; run with --net=host, or set -host-name"
         );
-    }
-}
-
-/// Returns how long to keep the keys of a failed container, in milliseconds.
-fn failed_container_ttl(settings: &Settings) -> Option<u64> {
-    if !settings.on_success {
-        return None;
-    }
-
-    match settings.lease_ttl {
-        Some(ttl) => Some(ttl.unsigned_abs().saturating_mul(1000)),
-        // Without a lease, keep the keys of failed containers forever, as gliderlabs/registrator does.
-        None => Some(u64::MAX),
     }
 }
 
@@ -281,16 +322,13 @@ async fn dry_run(engine: &Engine, mut containers: TrackedContainers) -> Result<(
     for (_, result) in inspect(engine, ids).await {
         match result {
             Ok(None) => {}
-            Ok(Some(container)) => {
-                let id = container.id.clone();
-                let update = containers.put(container, 0);
-                log_problems(&containers, &id, &update);
-            }
+            Ok(Some(container)) => containers.put(container, 0),
             // The container's keys are missing from the output, as they would be from etcd.
             Err(error) => tracing::warn!("{error}"),
         }
     }
 
+    Report::default().update(&mut containers);
     for (key, desired) in containers.desired_keys().entries {
         println!("{key} = {}", desired.value);
     }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     address::{self, ReachablePort},
     address_mode::AddressMode,
-    container::{Container, Health, Owner, Port},
+    container::{Container, Owner, Port},
     ignored::Ignored,
     metadata::{self, Metadata},
     rules::{Host, Rules},
@@ -81,28 +81,31 @@ fn metadata_size(service: &Service) -> usize {
         .sum()
 }
 
-/// Returns the services of a container.
+/// Returns the services that a container has while its state allows keys.
 pub fn services(
     container: &Container,
     owner: Owner<'_>,
     rules: &Rules,
     host: &Host,
 ) -> Result<Services, TooLarge> {
-    if let Some(reason) = reason_to_skip(container, owner, rules) {
-        return Ok(Services::skipped(reason));
+    if container.is_pod_infra() {
+        return Ok(Services::skipped(Ignored::info("infra container of a pod")));
     }
 
+    let ports: BTreeSet<&Port> = container.exposed.iter().chain(container.ports.keys()).collect();
     let attached = match owner {
         Owner::Known(owner) => owner,
         Owner::None | Owner::Missing => container,
     };
     let mode = match AddressMode::for_container(container, attached, rules) {
         Ok(mode) => mode,
-        Err(reason) => return Ok(Services::skipped(reason)),
+        Err(reason) if ports.iter().any(|port| select(container, port, rules).is_ok()) => {
+            return Ok(Services::skipped(reason));
+        }
+        Err(_) => return Ok(Services::default()),
     };
     let rules = &mode.rules;
 
-    let ports: BTreeSet<&Port> = container.exposed.iter().chain(container.ports.keys()).collect();
     let mut ignored = missing_ports(container, attached.uses_host_network(), &ports, rules);
     let mut reachable_ports = Vec::new();
     for port in ports {
@@ -115,6 +118,10 @@ pub fn services(
                 ignored.push(Ignored::info(reason));
             }
             Ok(reach) => reachable_ports.push((port, reach)),
+            // A port that the user has excluded deserves no warning.
+            Err(reason) if reason.warn => {
+                ignored.push(select(container, port, rules).err().unwrap_or(reason))
+            }
             Err(reason) => ignored.push(reason),
         }
     }
@@ -140,38 +147,43 @@ pub fn services(
         }
     }
 
+    if !services.is_empty()
+        && let Some(reason) = lost_network(container, owner)
+    {
+        return Ok(Services::skipped(reason));
+    }
+
     deduplicate_ids(&mut services, &mut ignored);
     Ok(Services { services, ignored })
 }
 
-/// Returns why none of a container's ports is registered.
-fn reason_to_skip(container: &Container, owner: Owner<'_>, rules: &Rules) -> Option<Ignored> {
-    let state = &container.state;
-    if !state.running {
-        // An exited container serves nothing, whatever ports its image declares.
-        Some(Ignored::info("container is not running"))
-    } else if rules.unless_paused && state.paused {
-        Some(Ignored::info("container is paused"))
-    } else if rules.healthy_only && state.health == Some(Health::Starting) {
-        Some(Ignored::info("container has not passed its first health check yet"))
-    } else if rules.healthy_only && state.health == Some(Health::Unhealthy) {
-        Some(Ignored::warning(
-            "container is not healthy; `docker inspect` shows the output of its health check",
-        ))
-    } else if container.is_pod_infra() {
-        Some(Ignored::info("infra container of a pod"))
-    } else if let Owner::Known(owner) = owner
-        && !owner.uses_host_network()
-        && container.started_before(owner)
-    {
-        // Each start creates a new network namespace, and the container stays in the old one.
-        Some(Ignored::warning(format!(
-            "container lost its network when {} restarted; restart {} too",
-            owner.name, container.name
-        )))
-    } else {
-        None
+/// Returns a warning if the owner of a container's network has restarted. Each start creates a new network
+/// namespace, and the container stays in the old one.
+fn lost_network(container: &Container, owner: Owner<'_>) -> Option<Ignored> {
+    let Owner::Known(owner) = owner else {
+        return None;
+    };
+    if owner.uses_host_network() || !container.started_before(owner) {
+        return None;
     }
+
+    Some(Ignored::warning(format!(
+        "container lost its network when {} restarted; restart {} too",
+        owner.name, container.name
+    )))
+}
+
+/// Returns the metadata of a port, or the reason if `SERVICE_IGNORE` or `-explicit` excludes the port.
+fn select(container: &Container, port: &Port, rules: &Rules) -> Result<Metadata, Ignored> {
+    let metadata = Metadata::for_port(container, port);
+    if metadata.is_ignored() {
+        return Err(Ignored::info(format!("service on port {}", port.number)));
+    }
+    if rules.explicit && metadata.get("name").is_none() {
+        return Err(Ignored::info(format!("service on port {}: -explicit requires a name", port.number)));
+    }
+
+    Ok(metadata)
 }
 
 /// Returns a port of a container on the host network whose service name has a port suffix.
@@ -181,9 +193,7 @@ pub(super) fn suffixed_host_port<'a>(container: &'a Container, rules: &Rules) ->
     }
 
     let port = container.exposed.iter().find(|port| {
-        let metadata = Metadata::for_port(container, port);
-        let is_registered = !metadata.is_ignored() && (!rules.explicit || metadata.get("name").is_some());
-        is_registered && !metadata.has_port_specific_name()
+        select(container, port, rules).is_ok_and(|metadata| !metadata.has_port_specific_name())
     })?;
     Some(&port.number)
 }
@@ -231,16 +241,9 @@ fn service(
     rules: &Rules,
     host: &Host,
 ) -> Result<Service, Ignored> {
-    let metadata = Metadata::for_port(container, port);
-    if metadata.is_ignored() {
-        return Err(Ignored::info(format!("service on port {}", port.number)));
-    }
+    let metadata = select(container, port, rules)?;
 
-    let explicit_name = metadata.get("name");
-    if explicit_name.is_none() && rules.explicit {
-        return Err(Ignored::info(format!("service on port {}: -explicit requires a name", port.number)));
-    }
-    let mut name = explicit_name.map_or_else(|| default_name(container), str::to_owned);
+    let mut name = metadata.get("name").map_or_else(|| default_name(container), str::to_owned);
     if needs_suffix && !metadata.has_port_specific_name() {
         name = format!("{name}-{}", port.number);
     }
@@ -258,6 +261,9 @@ fn service(
     };
 
     let mut tags = tags::split(metadata.get("tags").unwrap_or_default());
+    if rules.trim_service_tags {
+        tags = tags::trim(&tags);
+    }
     tags.extend(tags::split(&container.extra_tags));
     if port.protocol == "udp" {
         tags.push("udp".to_owned());

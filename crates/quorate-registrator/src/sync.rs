@@ -16,7 +16,6 @@ use std::{
 
 use futures::{StreamExt, stream};
 use quorate_telemetry::last_error::LastError;
-use quorate_util::text::printable;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep_until},
@@ -24,14 +23,15 @@ use tokio::{
 
 use super::{
     cli::Settings,
-    container::{Container, Health, short},
+    container::Container,
     diff::Entries,
     docker::{ContainerEvent, Engine, EngineError, ListedContainer},
     failed_inspections::FailedInspections,
     host,
     listen::Event,
     metrics::Metrics,
-    tracked_containers::{ContainerUpdate, TrackedContainers},
+    report::Report,
+    tracked_containers::TrackedContainers,
 };
 
 /// The maximum number of concurrent inspections.
@@ -41,23 +41,27 @@ const MAX_CONCURRENT_INSPECTIONS: usize = 8;
 /// request before it started to send events.
 const SECOND_LIST_DELAY: Duration = Duration::from_millis(500);
 
-/// How long after a container's stop timeout a Docker outage still counts as part of the same shutdown.
-const SHUTDOWN_MARGIN_MS: u64 = 15_000;
-
 /// How long the removal of a stopping container's keys may wait for Docker, whose reply may register the
 /// container's replacement. The wait uses up the container's drain time.
 const MAX_STOP_DELAY: Duration = Duration::from_secs(5);
+
+/// What the sync loop receives and sends.
+pub(super) struct Channels {
+    pub(super) events: mpsc::UnboundedReceiver<Event>,
+    pub(super) is_etcd_on_loopback: watch::Receiver<bool>,
+    pub(super) desired: watch::Sender<Option<Arc<Entries>>>,
+    pub(super) runs: watch::Sender<Vec<u64>>,
+}
 
 /// The state of the sync loop.
 pub(super) struct SyncLoop {
     containers: TrackedContainers,
     engine: Engine,
     metrics: Metrics,
-    desired: watch::Sender<Option<Arc<Entries>>>,
-    runs: watch::Sender<Vec<u64>>,
+    report: Report,
+    channels: Channels,
     started: Instant,
     next_full_sync: Instant,
-    events: mpsc::UnboundedReceiver<Event>,
     /// The events that were received for the next sync.
     backlog: Vec<Event>,
     /// When the received stop signals take effect even if Docker has not replied.
@@ -66,8 +70,6 @@ pub(super) struct SyncLoop {
     marked: BTreeSet<String>,
     /// The exit codes from the events of the current sync, by container ID.
     exits: BTreeMap<String, i64>,
-    /// The containers that received their stop signal, each with the time by which it should have exited.
-    signaled: BTreeMap<String, u64>,
     /// Whether the last list request succeeded, and the event stream has not broken since.
     is_listed: bool,
     has_ever_listed: bool,
@@ -93,25 +95,21 @@ impl SyncLoop {
         engine: Engine,
         containers: TrackedContainers,
         metrics: Metrics,
-        desired: watch::Sender<Option<Arc<Entries>>>,
-        runs: watch::Sender<Vec<u64>>,
-        events: mpsc::UnboundedReceiver<Event>,
+        channels: Channels,
     ) -> Self {
         Self {
             is_local: settings.rules.forced_ip().is_none() && host::is_local(containers.host()),
             containers,
             engine,
             metrics,
-            desired,
-            runs,
+            report: Report::default(),
+            channels,
             started: Instant::now(),
             next_full_sync: Instant::now(),
-            events,
             backlog: Vec::new(),
             stops_due: None,
             marked: BTreeSet::new(),
             exits: BTreeMap::new(),
-            signaled: BTreeMap::new(),
             is_listed: false,
             has_ever_listed: false,
             failed_inspections: FailedInspections::default(),
@@ -149,15 +147,16 @@ impl SyncLoop {
         if self.backlog.is_empty() {
             self.stops_due = None;
             tokio::select! {
-                event = self.events.recv() => match event {
+                event = self.channels.events.recv() => match event {
                     None => return ControlFlow::Break(()),
                     Some(event) => self.receive(event),
                 },
+                Ok(()) = self.channels.is_etcd_on_loopback.changed() => {}
                 () = sleep_until(next_sync) => {}
             }
         }
 
-        while let Ok(event) = self.events.try_recv() {
+        while let Ok(event) = self.channels.events.try_recv() {
             self.receive(event);
         }
         ControlFlow::Continue(())
@@ -165,7 +164,7 @@ impl SyncLoop {
 
     /// Returns when a sync is due even without an event.
     fn next_sync(&self) -> Instant {
-        [self.containers.next_expiry(), self.failed_inspections.due()]
+        [self.containers.next_deadline(), self.failed_inspections.due()]
             .into_iter()
             .flatten()
             .map(|millis| self.started + Duration::from_millis(millis))
@@ -174,7 +173,11 @@ impl SyncLoop {
 
     async fn sync(&mut self, has_subscribed: bool) {
         self.marked.extend(self.failed_inspections.take_due(self.now()));
+        self.marked.extend(self.containers.take_rechecks(self.now()));
         self.metrics.pass_begins();
+
+        let is_etcd_on_loopback = *self.channels.is_etcd_on_loopback.borrow_and_update();
+        self.containers.set_etcd_on_loopback(is_etcd_on_loopback);
 
         let is_full = has_subscribed || Instant::now() >= self.next_full_sync;
         let mut is_responding = true;
@@ -190,32 +193,29 @@ impl SyncLoop {
             self.is_listed = is_responding;
         }
 
-        let mut changed = self.containers.expire(self.now());
+        self.containers.expire(self.now());
         if is_responding {
-            changed |= self.inspect_marked().await;
+            self.inspect_marked().await;
             if self.has_ever_listed {
-                changed |= self.complete_initial_sync();
+                self.complete_initial_sync();
             }
             self.failed_inspections.plan(self.now());
         } else {
             // If listing fails, inspections would fail too, so skip them and list again soon.
             self.next_full_sync = Instant::now() + Duration::from_secs(1);
         }
-        changed |= self.apply_unconfirmed_exits(is_responding);
+        self.apply_unconfirmed_exits(is_responding);
 
-        let has_new_list = is_full && is_responding;
         self.metrics.set_uncertain(!self.is_listed || self.failed_inspections.len() > 0);
         self.publish_runs();
-        self.metrics.passed(has_new_list);
-
-        if changed || has_new_list || self.stops_due.is_some() {
-            self.publish();
-        }
+        self.metrics.passed(is_full && is_responding);
+        self.publish();
     }
 
     /// Keeps an event for the next sync, because a reply that is on its way may be older than the event.
     fn receive(&mut self, event: Event) {
-        if self.settings.on_stop && matches!(event, Event::Container(ContainerEvent::Signal(..))) {
+        let is_signal = matches!(event, Event::Container(ContainerEvent::Signal(..)));
+        if is_signal && self.settings.policy.removes_stopping {
             self.stops_due.get_or_insert(Instant::now() + MAX_STOP_DELAY);
         }
         self.backlog.push(event);
@@ -227,7 +227,7 @@ impl SyncLoop {
             let due = self.stops_due;
             tokio::select! {
                 reply = &mut request => return reply,
-                Some(event) = self.events.recv() => self.receive(event),
+                Some(event) = self.channels.events.recv() => self.receive(event),
                 () = sleep_until(due.unwrap_or(self.started)), if due.is_some() => self.apply_pending_stops(),
             }
         }
@@ -237,7 +237,7 @@ impl SyncLoop {
         let now = self.now();
         for event in &self.backlog {
             if let Event::Container(ContainerEvent::Signal(id, signal)) = event {
-                self.containers.asked_to_stop(id, *signal, now);
+                self.containers.signaled(id, *signal, now);
             }
         }
 
@@ -245,35 +245,28 @@ impl SyncLoop {
         self.publish();
     }
 
-    /// Applies the exits that no inspection has confirmed or disproved. Returns whether keys may have changed.
-    fn apply_unconfirmed_exits(&mut self, is_responding: bool) -> bool {
+    /// Applies the exits that no inspection has confirmed or disproved.
+    fn apply_unconfirmed_exits(&mut self, is_responding: bool) {
         let now = self.now();
-        self.signaled
-            .retain(|id, deadline| *deadline > now && self.containers.container(id).is_some());
-
         if !is_responding {
-            // A daemon that shuts down may exit before it has sent the last `die` events.
-            for id in std::mem::take(&mut self.signaled).into_keys() {
-                self.exits.entry(id).or_insert(0);
+            for id in self.containers.stopping_with_docker(now) {
+                self.exits.entry(id.to_owned()).or_insert(0);
             }
         }
 
-        let mut changed = false;
         for (id, code) in std::mem::take(&mut self.exits) {
-            changed |= self.containers.exited(&id, code, now);
+            self.containers.exited(&id, code, now);
         }
-        changed
     }
 
-    /// Completes the initial sync once enough containers have been inspected. Returns whether this call
-    /// completed it.
-    fn complete_initial_sync(&mut self) -> bool {
+    /// Completes the initial sync once enough containers have been inspected.
+    fn complete_initial_sync(&mut self) {
         if self.complete {
-            return false;
+            return;
         }
         let (container_count, _) = self.containers.counts();
         if !self.failed_inspections.may_complete_sync(container_count) {
-            return false;
+            return;
         }
 
         self.complete = true;
@@ -284,7 +277,6 @@ impl SyncLoop {
                 "some containers cannot be inspected and stay unregistered until a retry succeeds"
             );
         }
-        true
     }
 
     fn now(&self) -> u64 {
@@ -309,7 +301,6 @@ impl SyncLoop {
             }
             Event::Container(ContainerEvent::Began(id)) => {
                 self.containers.began(&id);
-                self.signaled.remove(&id);
                 self.marked.insert(id);
             }
             Event::Container(ContainerEvent::Signal(id, signal)) => self.handle_signal(id, signal),
@@ -319,20 +310,13 @@ impl SyncLoop {
     }
 
     fn handle_signal(&mut self, id: String, signal: i64) {
-        if let Some(deadline) = self.containers.stop_deadline(&id, signal, self.now()) {
-            self.signaled.insert(id.clone(), deadline.saturating_add(SHUTDOWN_MARGIN_MS));
-        }
-
-        if !self.settings.on_stop {
-            return;
-        }
-        let is_stop_signal = self.containers.asked_to_stop(&id, signal, self.now());
-        if !is_stop_signal {
+        let is_stop_signal = self.containers.signaled(&id, signal, self.now());
+        if !is_stop_signal || !self.settings.policy.removes_stopping {
             return;
         }
 
         // The drain time has begun, so the removal waits only for a possible replacement.
-        let may_have_replacement = self.marked.iter().any(|id| !self.signaled.contains_key(id));
+        let may_have_replacement = self.marked.iter().any(|id| !self.containers.has_stop_signal(id));
         if !may_have_replacement {
             self.publish();
         }
@@ -377,7 +361,8 @@ impl SyncLoop {
     }
 
     fn remove_unlisted(&mut self, listed: &BTreeMap<String, u64>) {
-        if self.settings.on_success {
+        let needs_exit_codes = self.settings.policy.failed_retention.is_some();
+        if needs_exit_codes {
             // The list may be ahead of a `die` event, and only an inspection reveals the exit code.
             let exited = self
                 .containers
@@ -386,12 +371,12 @@ impl SyncLoop {
             self.marked.extend(exited.map(str::to_owned));
         }
 
-        let changed = self.containers.keep_only(|id| {
+        let has_removed_any = self.containers.keep_only(|id| {
             let awaits_exit_code =
-                self.settings.on_success && self.marked.contains(id) && !self.failed_inspections.contains(id);
+                needs_exit_codes && self.marked.contains(id) && !self.failed_inspections.contains(id);
             listed.contains_key(id) || awaits_exit_code
         });
-        if changed {
+        if has_removed_any {
             self.publish();
         }
 
@@ -422,9 +407,8 @@ impl SyncLoop {
         }
     }
 
-    /// Inspects the marked containers. Returns whether keys may have changed.
-    async fn inspect_marked(&mut self) -> bool {
-        let mut changed = false;
+    /// Inspects the marked containers.
+    async fn inspect_marked(&mut self) {
         let mut ids = std::mem::take(&mut self.marked);
 
         // The second round inspects the network owners that the first round revealed.
@@ -435,19 +419,15 @@ impl SyncLoop {
 
             let engine = self.engine.clone();
             for (id, result) in self.await_reply(Box::pin(inspect(&engine, ids))).await {
-                changed |= self.record_inspection(id, result);
+                self.record_inspection(id, result);
             }
 
             ids = self.containers.missing_owners();
             ids.retain(|id| !self.failed_inspections.contains(id));
         }
-
-        // A start that cancels a pending stop changes the desired keys without changing the container.
-        changed || self.settings.on_stop
     }
 
-    /// Records the result of an inspection. Returns whether keys may have changed.
-    fn record_inspection(&mut self, id: String, result: Result<Option<Container>, EngineError>) -> bool {
+    fn record_inspection(&mut self, id: String, result: Result<Option<Container>, EngineError>) {
         let container = match result {
             Ok(container) => container,
             Err(error) => {
@@ -456,42 +436,35 @@ impl SyncLoop {
                 if is_new_error {
                     tracing::warn!("{error}");
                 }
-                return false;
+                return;
             }
         };
 
         self.failed_inspections.remove(&id);
         self.exits.remove(&id);
-        let Some(container) = container else {
-            return self.containers.remove(&id);
-        };
-
-        let id = container.id.clone();
-        let previous = self.containers.container(&id);
-        let is_new_run =
-            previous.is_none_or(|previous| previous.state.started_at != container.state.started_at);
-        let has_failed_check = container.state.health == Some(Health::Unhealthy)
-            && previous.is_some_and(|previous| previous.state.health != container.state.health);
-        let is_running = container.state.running;
-
-        let update = self.containers.put(container, self.now());
-        if is_running && (update.changed || is_new_run || has_failed_check) {
-            log_problems(&self.containers, &id, &update);
+        match container {
+            Some(container) => self.containers.put(container, self.now()),
+            None => self.containers.remove(&id),
         }
-        update.changed
     }
 
     fn publish_runs(&self) {
         let runs = self.containers.runs();
-        self.runs.send_if_modified(|last| {
+        self.channels.runs.send_if_modified(|last| {
             let has_changed = *last != runs;
             *last = runs;
             has_changed
         });
     }
 
-    /// Sends the desired keys to the writer, once the initial sync is complete.
+    /// Reports the containers without keys. Sends the desired keys to the writer, once the initial sync is
+    /// complete.
     fn publish(&mut self) {
+        self.report.update(&mut self.containers);
+        let unregistered = self.containers.unregistered();
+        self.metrics
+            .unregistered(unregistered.map(|(container, reason)| (container.name.as_str(), reason)));
+
         if !self.complete {
             return;
         }
@@ -509,7 +482,7 @@ impl SyncLoop {
         self.duplicates = desired.duplicates;
 
         let entries = Arc::new(desired.entries);
-        self.desired.send_if_modified(|last| {
+        self.channels.desired.send_if_modified(|last| {
             let differs = last.as_deref() != Some(&*entries);
             if differs {
                 *last = Some(entries);
@@ -539,33 +512,4 @@ pub(super) async fn inspect(
         _ => false,
     });
     results
-}
-
-/// Logs the ports and services of a container that are not registered, in gliderlabs/registrator's format,
-/// and the services whose name may be unexpected.
-pub(super) fn log_problems(containers: &TrackedContainers, id: &str, update: &ContainerUpdate) {
-    if let Some(port) = containers.suffixed_host_port(id) {
-        tracing::info!(
-            container = short(id),
-            "the service names end in port numbers, because --net=host makes every exposed port a service, \
-             with or without -p; set a label such as SERVICE_{port}_NAME to choose a port's name, or \
-             SERVICE_{port}_IGNORE=1 to skip the port"
-        );
-    }
-
-    let id = short(id);
-    for ignored in &update.ignored {
-        if ignored.warn {
-            tracing::warn!("ignored: {id} {}", printable(&ignored.what));
-        } else {
-            tracing::info!("ignored: {id} {}", printable(&ignored.what));
-        }
-    }
-    for refused in &update.refused {
-        tracing::warn!("refused: {id} {refused}");
-    }
-
-    for (dependent, update) in &update.dependents {
-        log_problems(containers, dependent, update);
-    }
 }

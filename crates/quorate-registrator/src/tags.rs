@@ -5,6 +5,14 @@
 // Pure code: see clippy.toml.
 #![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
 
+/// Removes the whitespace around each tag, and drops the tags that hold nothing else.
+pub(super) fn trim(tags: &[String]) -> Vec<String> {
+    tags.iter()
+        .map(|tag| tag.trim().to_owned())
+        .filter(|tag| !tag.is_empty())
+        .collect()
+}
+
 /// Splits `text` at commas and returns the tags in reverse order. `\,` is a literal comma.
 pub fn split(text: &str) -> Vec<String> {
     let mut parts = Vec::new();

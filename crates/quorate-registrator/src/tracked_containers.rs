@@ -18,30 +18,38 @@ use super::{
     layout::{Output, key::digest},
     rules::{Host, Rules},
     service::{self, Service, Services, TooLarge},
+    serving::{self, Policy, Reason},
+    signals::{Signals, StopSignal},
 };
+
+/// The interval between inspections of a container whose health can change without an event.
+const HEALTH_POLL_MS: u64 = 5_000;
+
+/// How long after a container's stop timeout a Docker outage still counts as part of the same shutdown.
+const SHUTDOWN_MARGIN_MS: u64 = 15_000;
 
 /// The configuration that determines how containers map to keys.
 #[derive(Debug, Clone, Default)]
 pub struct KeyMapping {
     /// The options that determine which services are registered.
     pub rules: Rules,
+    /// The options that determine in which states a container has keys.
+    pub policy: Policy,
     /// This host's name and addresses.
     pub host: Host,
     /// The outputs that each service is written to.
     pub outputs: Vec<Output>,
-    /// How long to keep the keys of a failed container, in milliseconds (`-deregister=on-success`).
-    pub failed_retention: Option<u64>,
 }
 
 /// The tracked containers of this host.
 #[derive(Debug, Default)]
 pub struct TrackedContainers {
-    frame: KeyMapping,
+    mapping: KeyMapping,
     /// The ID of the container that the registrator runs in.
     own_container: Option<String>,
     tracked: BTreeMap<String, Tracked>,
-    /// The containers that received their stop signal, each with the time by which it should have exited.
-    stopping: BTreeMap<String, u64>,
+    signals: Signals,
+    notices: Vec<Notice>,
 }
 
 #[derive(Debug)]
@@ -49,30 +57,63 @@ struct Tracked {
     container: Container,
     /// The digest of the container's ID and start time.
     run: u64,
-    entries: Vec<(Arc<str>, DesiredKey)>,
-    /// The number of entries that were rejected for an invalid key or value.
-    refused: usize,
+    /// The flags, as the container's label overrides them.
+    policy: Policy,
+    stop_signal: Option<StopSignal>,
+    /// The keys that the container has while its state allows them.
+    keys: Keys,
+    /// When to inspect the container again, even without an event.
+    recheck_at: Option<u64>,
     /// If the container has failed, the time until which its keys are kept.
     kept_until: Option<u64>,
 }
 
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Keys {
+    entries: Vec<(Arc<str>, DesiredKey)>,
+    /// The number of entries that were rejected for an invalid key or value.
+    refused: usize,
+    /// Whether a port that the user probably expects to be registered is not.
+    has_warning: bool,
+}
+
 impl Tracked {
     fn is_running(&self) -> bool {
-        self.kept_until.is_none()
+        self.container.state.running
+    }
+
+    fn decide(&self) -> Result<(), Reason> {
+        serving::decide(&self.container.state, self.stop_signal.is_some(), self.policy)
+    }
+
+    /// Returns why the container has no keys, unless it is not meant to have any.
+    fn reason(&self) -> Option<Reason> {
+        if !self.keys.entries.is_empty() {
+            return self.decide().err();
+        }
+
+        let is_misconfigured = self.keys.has_warning || self.keys.refused > 0;
+        is_misconfigured.then_some(Reason::Misconfigured)
     }
 }
 
-/// The result of updating a container.
+/// What to log about the ports of a container that has started, or whose keys have changed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ContainerUpdate {
-    /// Whether keys may have changed.
-    pub changed: bool,
+pub struct Notice {
+    /// The container's ID.
+    pub id: String,
     /// Ports that are not registered, and why.
     pub ignored: Vec<Ignored>,
     /// The error messages for entries with an invalid key or value.
     pub refused: Vec<String>,
-    /// The updates of the containers that share this container's network, each with its ID.
-    pub dependents: Vec<(String, ContainerUpdate)>,
+    /// A port on the host network whose service name has a port suffix.
+    pub suffixed_host_port: Option<String>,
+}
+
+impl Notice {
+    fn is_empty(&self) -> bool {
+        self.ignored.is_empty() && self.refused.is_empty() && self.suffixed_host_port.is_none()
+    }
 }
 
 /// The desired keys of all containers.
@@ -86,8 +127,8 @@ pub struct DesiredKeys {
 
 impl TrackedContainers {
     /// Creates an empty set of containers.
-    pub fn new(frame: KeyMapping) -> Self {
-        Self { frame, ..Self::default() }
+    pub fn new(mapping: KeyMapping) -> Self {
+        Self { mapping, ..Self::default() }
     }
 
     /// Sets the registrator's own container.
@@ -95,89 +136,89 @@ impl TrackedContainers {
         Self { own_container, ..self }
     }
 
-    /// Records the current state of a container.
-    pub fn put(&mut self, mut container: Container, now: u64) -> ContainerUpdate {
+    /// Records the result of an inspection.
+    pub fn put(&mut self, mut container: Container, now: u64) {
         let id = container.id.clone();
+        let run = digest(&format!("{id} {}", container.state.started_at));
+        let stop_signal = self.signals.confirm(&id, run, &container.state, now);
         if !container.state.running {
-            let changed = self.exited(&id, container.state.exit_code, now);
-            return ContainerUpdate { changed, ..ContainerUpdate::default() };
+            self.exited(&id, container.state.exit_code, now);
+            return;
         }
 
-        container.state.health = self.last_known_health(&container);
+        // A status that no check has produced is no result, so the last result stands. When Docker 26 or newer
+        // restarts with `live-restore`, it reports every container as starting until the next check.
+        let previous = self.tracked.get(&id).filter(|previous| previous.run == run);
+        if container.state.health == Some(Health::Starting)
+            && let Some(last_result) = previous.and_then(|previous| previous.container.state.health)
+        {
+            container.state.health = Some(last_result);
+        }
 
-        let mut update = self.track(container);
-        update.dependents = self.track_dependents(&id);
-        update.changed |= update.dependents.iter().any(|(_, dependent)| dependent.changed);
-        update
+        let (keys, mut notice) = self.derive_keys(&container);
+        let policy = self.mapping.policy.for_container(&container).unwrap_or_else(|warning| {
+            if !keys.entries.is_empty() {
+                notice.ignored.push(warning);
+            }
+            self.mapping.policy
+        });
+        if previous.is_none_or(|previous| previous.keys != keys) && !notice.is_empty() {
+            self.notices.push(notice);
+        }
+
+        let mut tracked =
+            Tracked { container, run, policy, stop_signal, keys, recheck_at: None, kept_until: None };
+        tracked.recheck_at = next_recheck(&tracked, now);
+        self.tracked.insert(id.clone(), tracked);
+        self.update_dependents(&id);
     }
 
-    /// Returns the last result of the health check in a container's current run.
-    ///
-    /// When Docker 26 or newer restarts with `live-restore`, it reports every container as starting until the
-    /// next check, although the container has kept running.
-    fn last_known_health(&self, container: &Container) -> Option<Health> {
-        let state = &container.state;
-        let Some(previous) = self.container(&container.id) else {
-            return state.health;
+    /// Records that a container has exited.
+    pub(super) fn exited(&mut self, id: &str, code: i64, now: u64) {
+        let Some(tracked) = self.tracked.get_mut(id) else {
+            return;
         };
+        tracked.container.state.running = false;
+        tracked.container.state.exit_code = code;
+        tracked.recheck_at = None;
 
-        let is_same_run = previous.state.started_at == state.started_at;
-        if is_same_run && state.health == Some(Health::Starting) {
-            return previous.state.health.or(state.health);
-        }
-
-        state.health
-    }
-
-    /// Records that a container has exited. Returns whether keys may have changed.
-    pub(super) fn exited(&mut self, id: &str, code: i64, now: u64) -> bool {
-        // As in gliderlabs/registrator, an exit code with bit 7 set means a signal and thus a deliberate stop.
-        // That includes -1 and 255.
-        let has_failed = code != 0 && code & 128 == 0;
-        if has_failed
-            && let Some(retention) = self.frame.failed_retention
-            && let Some(tracked) = self.tracked.get_mut(id)
+        if tracked.decide().is_ok()
+            && let Some(retention) = tracked.policy.failed_retention
         {
             tracked.kept_until.get_or_insert(now.saturating_add(retention));
-            // A running container may be waiting for one of the keys.
-            return true;
+        } else {
+            self.remove(id);
         }
-
-        self.remove(id)
     }
 
-    fn track(&mut self, container: Container) -> ContainerUpdate {
-        let mut refused = Vec::new();
-        let Services { services, mut ignored } = match self.services(&container) {
-            Ok(services) => services,
-            Err(error) => {
-                refused.push(error.to_string());
-                Services::default()
-            }
-        };
+    /// Returns the keys that a container has while its state allows them, and what to log about its ports.
+    fn derive_keys(&self, container: &Container) -> (Keys, Notice) {
+        let mut notice = Notice { id: container.id.clone(), ..Notice::default() };
+        let Services { services, ignored } = self.services(container).unwrap_or_else(|error| {
+            notice.refused.push(error.to_string());
+            Services::default()
+        });
+        notice.ignored = ignored;
 
         // A registrator is not expected to have ports.
-        if self.is_registrator(&container) {
-            ignored.retain(|reason| reason.warn);
+        if self.is_registrator(container) {
+            notice.ignored.retain(|reason| reason.warn);
         }
 
-        let entries = self.entries(&container, &services, &mut refused);
-        let changed = match self.tracked.get(&container.id) {
-            Some(previous) => !previous.is_running() || previous.entries != entries,
-            None => !entries.is_empty(),
-        };
+        let entries = self.entries(container, &services, &mut notice.refused);
+        if !entries.is_empty() {
+            notice.suffixed_host_port =
+                service::suffixed_host_port(container, &self.mapping.rules).map(str::to_owned);
+        }
 
-        let run = digest(&format!("{} {}", container.id, container.state.started_at));
-        let tracked = Tracked { container, run, entries, refused: refused.len(), kept_until: None };
-        self.tracked.insert(tracked.container.id.clone(), tracked);
-
-        ContainerUpdate { changed, ignored, refused, dependents: Vec::new() }
+        let has_warning = notice.ignored.iter().any(|reason| reason.warn);
+        (Keys { entries, refused: notice.refused.len(), has_warning }, notice)
     }
 
     fn services(&self, container: &Container) -> Result<Services, TooLarge> {
         // A container outside the project is still tracked, because it may own a network and it identifies the
         // engine.
-        if let Some(project) = &self.frame.rules.compose_project
+        if let Some(project) = &self.mapping.rules.compose_project
             && !container.serves_project(project)
         {
             return Ok(Services::default());
@@ -187,7 +228,7 @@ impl TrackedContainers {
             None => Owner::None,
             Some(owner) => self.find(owner).map_or(Owner::Missing, Owner::Known),
         };
-        let KeyMapping { rules, host, .. } = &self.frame;
+        let KeyMapping { rules, host, .. } = &self.mapping;
         service::services(container, owner, rules, host)
     }
 
@@ -205,7 +246,7 @@ impl TrackedContainers {
         let mut entries = Vec::new();
         for service in services {
             let label: Arc<str> = format!("{} {}", container.short_id(), printable(&service.id)).into();
-            for output in &self.frame.outputs {
+            for output in &self.mapping.outputs {
                 match output.entries(service) {
                     Ok(pairs) => entries.extend(pairs.into_iter().map(|(key, value)| {
                         (key.into(), DesiredKey { value: value.into(), service: label.clone() })
@@ -217,90 +258,111 @@ impl TrackedContainers {
         entries
     }
 
-    /// Removes a container. Returns whether keys may have changed.
-    pub fn remove(&mut self, id: &str) -> bool {
-        self.stopping.remove(id);
-        let Some(tracked) = self.tracked.remove(id) else {
-            return false;
-        };
-
-        let have_dependents_changed = self.track_dependents(id).iter().any(|(_, update)| update.changed);
-        have_dependents_changed || !tracked.entries.is_empty()
+    /// Removes a container.
+    pub fn remove(&mut self, id: &str) {
+        if self.tracked.remove(id).is_some() {
+            self.update_dependents(id);
+        }
     }
 
     /// Removes the containers that are no longer listed, except failed containers whose keys are being kept.
-    /// Returns whether keys may have changed.
+    /// Returns whether there were any.
     pub(crate) fn keep_only(&mut self, is_listed: impl Fn(&str) -> bool) -> bool {
         let unlisted_ids: Vec<String> =
             self.running().filter(|id| !is_listed(id)).map(str::to_owned).collect();
-
-        let mut changed = false;
-        for id in unlisted_ids {
-            changed |= self.remove(&id);
+        for id in &unlisted_ids {
+            self.remove(id);
         }
-        changed
+
+        self.signals.keep_only(is_listed);
+        !unlisted_ids.is_empty()
     }
 
     /// Returns this host's name and addresses.
     pub fn host(&self) -> &Host {
-        &self.frame.host
+        &self.mapping.host
     }
 
     /// Updates the host's addresses, and recomputes the keys of the running containers.
     pub fn move_to(&mut self, host: Host) {
-        self.frame.host = host;
+        self.mapping.host = host;
+        self.update_keys(|_| true);
+    }
 
-        let containers: Vec<Container> = self.running_containers().cloned().collect();
-        for container in containers {
-            self.track(container);
+    /// Updates [`Rules::is_etcd_on_loopback`], and recomputes the keys of the running containers.
+    pub(super) fn set_etcd_on_loopback(&mut self, is_on_loopback: bool) {
+        if self.mapping.rules.is_etcd_on_loopback != is_on_loopback {
+            self.mapping.rules.is_etcd_on_loopback = is_on_loopback;
+            self.update_keys(|_| true);
         }
     }
 
-    /// Withdraws a container's keys for its stop timeout if `signal` is its stop signal. Returns whether it
-    /// is.
-    pub fn asked_to_stop(&mut self, id: &str, signal: i64, now: u64) -> bool {
-        let Some(deadline) = self.stop_deadline(id, signal, now) else {
+    /// Records a signal. Returns whether it is known to be the container's stop signal.
+    pub fn signaled(&mut self, id: &str, signal: i64, now: u64) -> bool {
+        let tracked = self.tracked.get_mut(id);
+        self.signals
+            .record(id, tracked.as_ref().map(|tracked| tracked.run), signal, now);
+
+        let Some(tracked) = tracked else {
             return false;
         };
+        if signal != tracked.container.state.stop_signal {
+            return false;
+        }
 
-        self.stopping.insert(id.to_owned(), deadline);
+        tracked.stop_signal = self.signals.stop_signal(id, &tracked.container.state);
         true
     }
 
-    /// Returns the time by which a container should have exited, if `signal` is its stop signal.
-    pub(super) fn stop_deadline(&self, id: &str, signal: i64, now: u64) -> Option<u64> {
-        let state = &self.tracked.get(id)?.container.state;
-        if state.stop_signal != signal {
-            return None;
-        }
-
-        // With a negative stop timeout, Docker waits forever.
-        let seconds = u64::try_from(state.stop_timeout).unwrap_or(u64::MAX).saturating_add(1);
-        Some(now.saturating_add(seconds.saturating_mul(1000)))
+    /// Returns whether a container has received its stop signal, and has not started again.
+    pub(super) fn has_stop_signal(&self, id: &str) -> bool {
+        self.container(id)
+            .is_some_and(|container| self.signals.stop_signal(id, &container.state).is_some())
     }
 
-    /// Records that a container has started, which cancels a pending stop.
+    /// Records that a container has started. The next inspection then cancels a pending stop.
     pub fn began(&mut self, id: &str) {
-        self.stopping.remove(id);
+        self.signals.began(id);
     }
 
-    /// Drops failed containers and pending stops whose time is up. Returns whether keys may have changed.
-    pub fn expire(&mut self, now: u64) -> bool {
-        let before = self.tracked.len() + self.stopping.len();
+    /// Returns the containers that have probably exited if Docker stops responding now. A daemon that shuts
+    /// down may exit before it has sent the last `die` events.
+    pub(super) fn stopping_with_docker(&self, now: u64) -> impl Iterator<Item = &str> {
+        self.running_containers()
+            .filter(move |container| {
+                let signal = self.signals.stop_signal(&container.id, &container.state);
+                signal.is_some_and(|signal| now < signal.timeout_at.saturating_add(SHUTDOWN_MARGIN_MS))
+            })
+            .map(|container| container.id.as_str())
+    }
+
+    /// Drops the failed containers whose time is up.
+    pub fn expire(&mut self, now: u64) {
         self.tracked
             .retain(|_, tracked| tracked.kept_until.is_none_or(|until| until > now));
-        self.stopping.retain(|_, until| *until > now);
-
-        before != self.tracked.len() + self.stopping.len()
     }
 
-    /// Returns the next time at which [`Self::expire`] has something to drop.
-    pub(crate) fn next_expiry(&self) -> Option<u64> {
-        let failure_deadlines = self.tracked.values().filter_map(|tracked| tracked.kept_until);
-        let stop_deadlines = self.stopping.values().copied();
+    /// Returns the containers that must be inspected now although no event has named them.
+    pub fn take_rechecks(&mut self, now: u64) -> Vec<String> {
+        let mut ids = Vec::new();
+        for (id, tracked) in &mut self.tracked {
+            if tracked.recheck_at.is_some_and(|due| due <= now) {
+                tracked.recheck_at = None;
+                ids.push(id.clone());
+            }
+        }
+        ids
+    }
+
+    /// Returns the next time at which [`Self::expire`] or [`Self::take_rechecks`] has something to do.
+    pub(crate) fn next_deadline(&self) -> Option<u64> {
+        let deadlines = self
+            .tracked
+            .values()
+            .flat_map(|tracked| [tracked.kept_until, tracked.recheck_at]);
 
         // `u64::MAX` means never.
-        failure_deadlines.chain(stop_deadlines).filter(|until| *until < u64::MAX).min()
+        deadlines.flatten().filter(|deadline| *deadline < u64::MAX).min()
     }
 
     /// Returns the untracked containers whose network a tracked container shares.
@@ -319,10 +381,7 @@ impl TrackedContainers {
 
     /// Returns the IDs of the tracked containers that have not exited.
     pub(super) fn running(&self) -> impl Iterator<Item = &str> {
-        self.tracked
-            .iter()
-            .filter(|(_, tracked)| tracked.is_running())
-            .map(|(id, _)| id.as_str())
+        self.running_containers().map(|container| container.id.as_str())
     }
 
     fn running_containers(&self) -> impl Iterator<Item = &Container> {
@@ -341,29 +400,33 @@ impl TrackedContainers {
             .collect()
     }
 
-    /// Returns a port of a registered container on the host network whose service name has a port suffix.
-    pub(super) fn suffixed_host_port(&self, id: &str) -> Option<&str> {
-        let tracked = self.tracked.get(id).filter(|tracked| !tracked.entries.is_empty())?;
-        service::suffixed_host_port(&tracked.container, &self.frame.rules)
-    }
-
     /// Returns the number of tracked containers and the number of rejected entries.
     pub fn counts(&self) -> (usize, usize) {
-        (self.tracked.len(), self.tracked.values().map(|tracked| tracked.refused).sum())
+        (self.tracked.len(), self.tracked.values().map(|tracked| tracked.keys.refused).sum())
+    }
+
+    /// Returns the notices since the last call.
+    pub fn take_notices(&mut self) -> Vec<Notice> {
+        std::mem::take(&mut self.notices)
+    }
+
+    /// Returns the running containers that are meant to have keys but have none, each with the reason.
+    pub fn unregistered(&self) -> impl Iterator<Item = (&Container, Reason)> {
+        self.tracked
+            .values()
+            .filter(|tracked| tracked.is_running())
+            .filter_map(|tracked| Some((&tracked.container, tracked.reason()?)))
     }
 
     /// Returns the desired keys. If two containers map to the same key, a running container wins over a
     /// failed one, and then the container that started first.
     pub fn desired_keys(&self) -> DesiredKeys {
-        let mut serving: Vec<&Tracked> = self
-            .tracked
-            .values()
-            .filter(|tracked| !self.stopping.contains_key(&tracked.container.id))
-            .collect();
+        let mut serving: Vec<&Tracked> =
+            self.tracked.values().filter(|tracked| tracked.decide().is_ok()).collect();
         serving.sort_by_key(|tracked| (!tracked.is_running(), &tracked.container.state.started_at));
 
         let mut desired = DesiredKeys::default();
-        for (key, target) in serving.into_iter().flat_map(|tracked| &tracked.entries) {
+        for (key, target) in serving.into_iter().flat_map(|tracked| &tracked.keys.entries) {
             match desired.entries.entry(key.clone()) {
                 Entry::Vacant(entry) => {
                     entry.insert(target.clone());
@@ -387,21 +450,41 @@ impl TrackedContainers {
     }
 
     /// Recomputes the keys of the running containers that share the network of container `id`.
-    fn track_dependents(&mut self, id: &str) -> Vec<(String, ContainerUpdate)> {
-        let name = self.tracked.get(id).map(|tracked| tracked.container.name.as_str());
-        let dependents: Vec<Container> = self
+    fn update_dependents(&mut self, id: &str) {
+        let name = self.tracked.get(id).map(|tracked| tracked.container.name.clone());
+        self.update_keys(|container| {
+            container
+                .network_owner()
+                .is_some_and(|owner| owner == id || Some(owner) == name.as_deref())
+        });
+    }
+
+    /// Recomputes the keys of the running containers that a change affects.
+    fn update_keys(&mut self, is_affected: impl Fn(&Container) -> bool) {
+        let updates: Vec<(Keys, Notice)> = self
             .running_containers()
-            .filter(|container| {
-                container
-                    .network_owner()
-                    .is_some_and(|owner| owner == id || Some(owner) == name)
-            })
-            .cloned()
+            .filter(|container| is_affected(container))
+            .map(|container| self.derive_keys(container))
             .collect();
 
-        dependents
-            .into_iter()
-            .map(|container| (container.id.clone(), self.track(container)))
-            .collect()
+        for (keys, notice) in updates {
+            if let Some(tracked) = self.tracked.get_mut(&notice.id)
+                && tracked.keys != keys
+            {
+                tracked.keys = keys;
+                self.notices.push(notice);
+            }
+        }
     }
+}
+
+/// Returns when a container that was just inspected may have to gain or lose its keys without an event.
+fn next_recheck(tracked: &Tracked, now: u64) -> Option<u64> {
+    let state = &tracked.container.state;
+    let may_fail_silently = tracked.policy.requires_health && state.hides_failures && !state.paused;
+    if may_fail_silently {
+        return Some(now.saturating_add(HEALTH_POLL_MS));
+    }
+
+    tracked.stop_signal.map(StopSignal::lapses_at)
 }

@@ -37,8 +37,7 @@ async fn check_ip(ip: &str, settings: &Settings, has_own_network: bool) -> Optio
     let addresses: Vec<IpAddr> = resolved.map(|address| address.ip().to_canonical()).collect();
 
     // The resolved addresses do not show this, because Debian maps the host's own name to 127.0.1.1.
-    let is_loopback = ip == "localhost" || family::is_loopback(ip);
-    if is_loopback && !settings.rules.is_etcd_on_loopback {
+    if family::is_loopback_host(ip) && !settings.rules.is_etcd_on_loopback {
         return Some("is a loopback address, which other hosts cannot reach");
     }
 

@@ -10,6 +10,7 @@ mod runbooks;
 mod seeded;
 mod shipped;
 mod stage;
+mod states;
 
 use quorate_plan::version::Minor;
 use quorate_test::{

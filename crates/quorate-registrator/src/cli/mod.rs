@@ -21,6 +21,7 @@ use super::{
     diff::OnConflict,
     layout::{Format, Output, Prefix, is_local},
     rules::Rules,
+    serving::Policy,
     template::Template,
 };
 
@@ -31,6 +32,8 @@ pub struct Settings {
     pub uri: String,
     /// The options that determine which services are registered.
     pub rules: Rules,
+    /// The options that determine in which states a container has keys.
+    pub policy: Policy,
     /// The template of `-tags`.
     pub tags: Template,
     /// The format and prefix of each output. The first output is that of the registry URI.
@@ -43,10 +46,6 @@ pub struct Settings {
     pub refresh: Duration,
     /// The interval between full syncs.
     pub resync: Duration,
-    /// `-deregister=on-success`: keep the keys of a failed container for one lease TTL.
-    pub on_success: bool,
-    /// `-deregister-on-stop`: remove keys when a container receives its stop signal, before it exits.
-    pub on_stop: bool,
     /// `-deregister-on-exit`: remove this host's keys when the registrator shuts down.
     pub on_exit: bool,
     /// How to handle keys that another writer owns.
@@ -231,7 +230,7 @@ fn settings(args: &ParsedArgs, uri: &str, env: &dyn Fn(&str) -> Option<String>) 
     let etcd = etcd_access(registry, env)?;
     let listen = args.filled("listen").map(|address| listen_address(&address)).transpose()?;
 
-    let unless_paused = choice(args, "pause", ("keep", false), ("remove", true))?;
+    let removes_paused = choice(args, "pause", ("keep", false), ("remove", true))?;
     let tags = Template::parse(args.text("tags").unwrap_or_default(), args.switch("allow-http-get"))
         .map_err(Refusal::value)?;
     let on_conflict = choice(args, "on-conflict", ("keep", OnConflict::Keep), ("take", OnConflict::Take))?;
@@ -245,11 +244,16 @@ fn settings(args: &ParsedArgs, uri: &str, env: &dyn Fn(&str) -> Option<String>) 
             explicit: args.switch("explicit"),
             ip_label: args.filled("useIpFromLabel"),
             network: args.filled("network"),
-            healthy_only: is_on_unless_disabled(args, "health"),
-            unless_paused,
             published_only: args.switch("published-only"),
             compose_project: args.filled("compose-project"),
+            trim_service_tags: args.switch("trim-service-tags"),
             is_etcd_on_loopback: etcd.endpoints.iter().all(|url| is_local(url)),
+        },
+        policy: Policy {
+            requires_health: is_on_unless_disabled(args, "health"),
+            removes_paused,
+            removes_stopping: is_on_unless_disabled(args, "deregister-on-stop"),
+            failed_retention: on_success.then(|| failed_retention(lease_ttl)),
         },
         tags,
         outputs,
@@ -260,8 +264,6 @@ fn settings(args: &ParsedArgs, uri: &str, env: &dyn Fn(&str) -> Option<String>) 
             Some(seconds @ 1..) => Duration::from_secs(seconds.unsigned_abs()).min(MAX_RESYNC),
             _ => RESYNC,
         },
-        on_success,
-        on_stop: is_on_unless_disabled(args, "deregister-on-stop"),
         on_exit: args.switch("deregister-on-exit"),
         on_conflict,
         retry_attempts: u64::try_from(args.integer("retry-attempts").unwrap_or(0)).ok(),
@@ -274,6 +276,15 @@ fn settings(args: &ParsedArgs, uri: &str, env: &dyn Fn(&str) -> Option<String>) 
         cleanup: args.switch("cleanup"),
         docker: docker_access(env),
     })
+}
+
+/// Returns how long `-deregister=on-success` keeps the keys of a failed container, in milliseconds.
+fn failed_retention(lease_ttl: Option<i64>) -> u64 {
+    match lease_ttl {
+        Some(ttl) => ttl.unsigned_abs().saturating_mul(1000),
+        // Without a lease, keep the keys of failed containers forever, as gliderlabs/registrator does.
+        None => u64::MAX,
+    }
 }
 
 /// Parses a flag that has two allowed values, each given with its meaning. The first value is the default.

@@ -34,6 +34,7 @@ Labels or environment variables of your containers:
   SERVICE_TAGS            Comma-separated tags
   SERVICE_IGNORE          Skip the container
   SERVICE_80_NAME, ...    The same settings for one port
+  registrator.health      \"false\" ignores the container's health check; only as a label
 
 Environment variables of the registrator:
   DOCKER_HOST             Docker's address (default: /tmp/docker.sock or /var/run/docker.sock)
@@ -113,6 +114,7 @@ const COMPATIBILITY: &[Flag] = &[
     integer("ttl", "", "Like -lease-ttl, but requires -ttl-refresh unless it is 0"),
     integer("ttl-refresh", "", "Maximum number of seconds between lease renewals; requires -ttl"),
     switch("ip-from-container", "", "Alias of -internal"),
+    switch("trim-service-tags", "", "Remove the whitespace around each tag of SERVICE_TAGS"),
 ];
 
 /// Returns the flags of all groups.

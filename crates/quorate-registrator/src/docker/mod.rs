@@ -5,6 +5,7 @@
 //! version, because no single version is accepted by both Docker 20 and Docker 29.
 
 mod flavor;
+mod health;
 mod legacy;
 mod normalize;
 mod read;
@@ -204,6 +205,7 @@ impl Engine {
         };
 
         let mut container = read::container(response);
+        health::read(&mut container.state, document);
         container.extra_tags = self.tags.render(&container.id, document).await;
 
         if container.uses_host_network() && self.flavor().is_rootless_docker(document) {

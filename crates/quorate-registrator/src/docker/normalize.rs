@@ -4,7 +4,7 @@
 //! state `stopped`. Removing the unused fields also keeps the containers' secrets out of bollard, which logs
 //! each reply.
 
-use bollard::models::{ContainerSummaryStateEnum, HealthStatusEnum};
+use bollard::models::ContainerSummaryStateEnum;
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use serde_json::{Value, json};
 
@@ -69,7 +69,6 @@ pub(super) fn container(reply: &Value, keep_label: impl Fn(&str) -> bool) -> Val
             "Dead": at("/State/Dead"),
             "ExitCode": at("/State/ExitCode"),
             "StartedAt": at("/State/StartedAt"),
-            "Health": {"Status": if_valid::<HealthStatusEnum>(at("/State/Health/Status"))},
         },
         "Config": {
             "Image": at("/Config/Image"),

@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, HashMap};
 
 use bollard::models::{
     ContainerInspectResponse, ContainerSummary, EndpointSettings, EventMessage, EventMessageTypeEnum,
-    HealthStatusEnum, PortBinding,
+    PortBinding,
 };
 use serde::Deserialize;
 
 use crate::{
     address_mode::{MODE_LABEL, NETWORK_LABEL},
-    container::{Binding, Container, Health, Network, ONE_OFF_LABEL, PROJECT_LABEL, Port, State},
+    container::{Binding, Container, Network, ONE_OFF_LABEL, PROJECT_LABEL, Port, State},
     layout::key::digest,
+    serving::HEALTH_LABEL,
 };
 
 /// Docker's defaults for a container that sets no stop signal or stop timeout.
@@ -104,11 +105,11 @@ pub(super) fn container_event(event: EventMessage) -> Option<ContainerEvent> {
 /// Returns whether a label can affect the services of a container.
 pub(super) fn is_service_label(label: &str) -> bool {
     label.starts_with("SERVICE_")
-        || ["com.docker.compose.service", PROJECT_LABEL, ONE_OFF_LABEL, MODE_LABEL, NETWORK_LABEL]
-            .contains(&label)
+        || [MODE_LABEL, NETWORK_LABEL, HEALTH_LABEL].contains(&label)
+        || ["com.docker.compose.service", PROJECT_LABEL, ONE_OFF_LABEL].contains(&label)
 }
 
-/// Converts an inspected container. The caller fills in the tags of `-tags`.
+/// Converts an inspected container. The caller fills in the health, and the tags of `-tags`.
 pub(super) fn container(response: ContainerInspectResponse) -> Container {
     let state = response.state.unwrap_or_default();
     let config = response.config.unwrap_or_default();
@@ -127,16 +128,11 @@ pub(super) fn container(response: ContainerInspectResponse) -> Container {
                 && state.restarting != Some(true)
                 && state.dead != Some(true),
             paused: state.paused == Some(true),
-            health: match state.health.and_then(|health| health.status) {
-                Some(HealthStatusEnum::HEALTHY) => Some(Health::Healthy),
-                Some(HealthStatusEnum::UNHEALTHY) => Some(Health::Unhealthy),
-                Some(HealthStatusEnum::STARTING) => Some(Health::Starting),
-                _ => None,
-            },
             exit_code: state.exit_code.unwrap_or(0),
             started_at: state.started_at.unwrap_or_default(),
             stop_signal: config.stop_signal.as_deref().and_then(signal_number).unwrap_or(SIGTERM),
             stop_timeout: config.stop_timeout.unwrap_or(STOP_TIMEOUT),
+            ..State::default()
         },
         env: config.env.unwrap_or_default(),
         labels: config.labels.into_iter().flatten().collect(),

@@ -3,7 +3,10 @@
 // Pure code: see clippy.toml.
 #![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
 
-use crate::layout::is_local;
+use crate::{
+    family::is_loopback_host,
+    layout::{address_in, is_local},
+};
 
 /// A URL at which etcd may respond.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -50,9 +53,42 @@ fn is_safe_alternative(url: &str, configured: &[String]) -> bool {
     url.starts_with("https://") || (url.starts_with("http://") && !needs_tls)
 }
 
+/// Returns whether a member advertises only addresses that no other host can reach.
+pub(super) fn is_on_loopback(peer_urls: &[String], client_urls: &[String]) -> bool {
+    // etcd's gRPC proxy lists itself in place of the members, without a peer URL.
+    if peer_urls.is_empty() {
+        return false;
+    }
+
+    peer_urls.iter().chain(client_urls).all(|url| {
+        let is_unix_socket = url.starts_with("unix:") || url.starts_with("unixs:");
+        is_unix_socket || address_in(url).is_some_and(|host| is_loopback_host(&host))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_is_on_loopback_only_if_all_its_urls_are() {
+        let urls = |list: &str| Vec::from_iter(list.split_whitespace().map(str::to_owned));
+        for (peer_urls, client_urls, expected) in [
+            ("http://localhost:2380", "http://localhost:2379", true),
+            ("https://127.0.0.2:2380", "https://[::1]:2379 unix:///run/etcd.sock", true),
+            // A member that has not started yet has no client URL.
+            ("http://127.0.0.1:2380", "", true),
+            ("http://10.0.0.2:2380", "", false),
+            ("http://10.0.0.2:2380", "http://localhost:2379", false),
+            ("http://localhost:2380", "http://localhost:2379 http://10.0.0.1:2379", false),
+            ("http://localhost:2380", "http://0.0.0.0:2379", false),
+            ("http://localhost:2380", "http://etcd:2379", false),
+            ("", "127.0.0.1:23790", false),
+        ] {
+            let found = is_on_loopback(&urls(peer_urls), &urls(client_urls));
+            assert_eq!(found, expected, "{peer_urls} and {client_urls}");
+        }
+    }
 
     #[test]
     fn discovery_never_drops_tls_or_leads_from_a_remote_cluster_to_this_host() {

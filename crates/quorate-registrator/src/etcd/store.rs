@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use etcd_client::{Client, Error, ResponseHeader};
+use etcd_client::{Client, Error, MemberListResponse, ResponseHeader};
 use futures::{StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tokio::{
@@ -33,8 +33,6 @@ const REPEAT_DELAY: Duration = Duration::from_secs(8);
 /// An etcd client that uses one endpoint until it fails.
 pub(super) struct Store {
     access: Access,
-    /// Whether to use other members when no configured endpoint responds.
-    pub(super) discovers: bool,
     route: Arc<Mutex<Route>>,
     /// The search for a configured endpoint while a discovered one is in use. It runs in the background, so
     /// that an endpoint that hangs delays no write.
@@ -58,7 +56,6 @@ impl Store {
     pub(super) fn new(access: Access, metrics: Metrics) -> Self {
         Self {
             access,
-            discovers: false,
             route: Arc::default(),
             search: JoinSet::new(),
             repeat_delay: REPEAT_DELAY,
@@ -174,8 +171,8 @@ impl Store {
         route.connection = Some(connection);
     }
 
-    /// Reads the members' client URLs, and returns to a configured endpoint if one responds again.
-    pub(super) async fn refresh_endpoints(&mut self) -> Result<(), CallError> {
+    /// Returns to a configured endpoint if one responds again.
+    pub(super) fn prefer_configured(&mut self) {
         let search_result = self.search.try_join_next();
         let uses_discovered = self.route.lock().current.discovered_in.is_some();
         if uses_discovered {
@@ -185,27 +182,18 @@ impl Store {
                 self.search.spawn(find_configured(self.access.clone()));
             }
         }
+    }
 
-        if !self.discovers {
-            return Ok(());
-        }
-
+    pub(super) async fn members(&mut self) -> Result<MemberListResponse, CallError> {
         let list = |client: Client| async move { client.cluster_client().member_list().await };
-        match self.call("list the members", list).await {
-            Ok(list) => {
-                let cluster_id = list.header().map_or(0, ResponseHeader::cluster_id);
-                let urls = list.members().iter().flat_map(|member| member.client_urls());
-                self.route.lock().discovered =
-                    endpoints::discovered(&self.access.endpoints, cluster_id, urls);
-            }
-            Err(error) if error.kind.needs_connection() => return Err(error),
-            Err(error) => {
-                tracing::warn!(error = error.message, "cannot list etcd's members to discover endpoints");
-                self.discovers = false;
-            }
-        }
+        self.call("list the members", list).await
+    }
 
-        Ok(())
+    /// Keeps the members' client URLs for the time when no configured endpoint responds.
+    pub(super) fn discover(&self, list: &MemberListResponse) {
+        let cluster_id = list.header().map_or(0, ResponseHeader::cluster_id);
+        let urls = list.members().iter().flat_map(|member| member.client_urls());
+        self.route.lock().discovered = endpoints::discovered(&self.access.endpoints, cluster_id, urls);
     }
 }
 

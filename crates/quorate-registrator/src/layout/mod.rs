@@ -16,7 +16,7 @@ use std::{fmt, str::FromStr};
 use serde::Serialize;
 
 use super::{
-    family::{is_loopback, is_unspecified},
+    family::{is_loopback_host, is_unspecified},
     service::Service,
 };
 use key::label;
@@ -166,7 +166,7 @@ pub(crate) fn address_in(value: &str) -> Option<String> {
 
 /// Returns whether a URL leads to the machine that dials it.
 pub(crate) fn is_local(url: &str) -> bool {
-    address_in(url).is_some_and(|host| host == "localhost" || is_loopback(&host) || is_unspecified(&host))
+    address_in(url).is_some_and(|host| is_loopback_host(&host) || is_unspecified(&host))
 }
 
 /// Returns the part of a value in any format that clients connect to, such as `ADDRESS:PORT`.

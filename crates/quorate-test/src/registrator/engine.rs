@@ -21,6 +21,9 @@ use futures::StreamExt;
 use serde_json::{Value, json};
 use tokio::{net::UnixListener, sync::mpsc, task::JoinHandle};
 
+/// The number of failed health checks in a row that make a container unhealthy.
+const HEALTH_RETRIES: u64 = 3;
+
 type Chunk = Result<Bytes, std::io::Error>;
 
 /// A fake Docker engine whose containers and events are controlled by the test.
@@ -98,6 +101,11 @@ impl Run {
 
     pub fn env(mut self, entry: &str) -> Self {
         self.env.push(entry.into());
+        self
+    }
+
+    pub fn health(mut self, status: &str) -> Self {
+        self.health = Some(status.into());
         self
     }
 
@@ -260,7 +268,8 @@ impl Engine {
         let mut state = json!({"Status": "running", "Running": true, "Paused": false, "Restarting": false,
             "Dead": false, "Pid": 1, "ExitCode": 0, "StartedAt": started});
         if let Some(health) = &run.health {
-            state["Health"] = json!({"Status": health, "FailingStreak": 0, "Log": []});
+            let failures = if health == "unhealthy" { HEALTH_RETRIES } else { 0 };
+            state["Health"] = json!({"Status": health, "FailingStreak": failures, "Log": []});
         }
 
         let (network, ip) = &run.network;
@@ -314,6 +323,47 @@ impl Engine {
         self.container_event("kill", id, &[("signal", "15")]);
         self.die(id, 0);
         self.container_event("stop", id, &[]);
+    }
+
+    /// Pauses or unpauses a container. Like Docker, reports a paused container as unhealthy until a check passes.
+    pub fn set_paused(&self, id: &str, is_paused: bool) {
+        self.change(id, |container| {
+            let state = &mut container["State"];
+            state["Paused"] = json!(is_paused);
+            state["Status"] = json!(if is_paused { "paused" } else { "running" });
+            if is_paused && state.get("Health").is_some() {
+                state["Health"]["Status"] = json!("unhealthy");
+            }
+        });
+        self.container_event(if is_paused { "pause" } else { "unpause" }, id, &[]);
+    }
+
+    /// Records one health check. Like Docker, sends an event only if the status changes.
+    pub fn check_health(&self, id: &str, has_passed: bool) {
+        let mut new_status = None;
+        self.change(id, |container| {
+            let check = json!({"Start": container["State"]["StartedAt"], "ExitCode": i32::from(!has_passed)});
+            let health = &mut container["State"]["Health"];
+            health["Log"].as_array_mut().unwrap().push(check);
+
+            let failures = if has_passed {
+                0
+            } else {
+                health["FailingStreak"].as_u64().unwrap() + 1
+            };
+            health["FailingStreak"] = json!(failures);
+
+            let status = if has_passed { "healthy" } else { "unhealthy" };
+            let is_result = has_passed || failures >= HEALTH_RETRIES;
+            if is_result && health["Status"] != status {
+                health["Status"] = json!(status);
+                new_status = Some(status);
+            }
+        });
+
+        if let Some(status) = new_status {
+            self.container_event(&format!("health_status: {status}"), id, &[]);
+        }
     }
 
     /// Removes a container without sending an event.

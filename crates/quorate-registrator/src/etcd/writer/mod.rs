@@ -6,6 +6,7 @@
 mod claim;
 mod conflicts;
 mod converge;
+mod members;
 mod observe;
 mod tasks;
 
@@ -57,6 +58,15 @@ pub(crate) struct Source {
     pub(crate) has_own_network: bool,
 }
 
+/// Why the registrator exits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Exit {
+    /// It has received its stop signal.
+    Requested,
+    /// It cannot continue, and leaves everything in etcd for the next registrator.
+    Failed,
+}
+
 /// Receives the latest desired keys. The value is `None` until the initial sync is complete.
 pub type DesiredKeysReceiver = watch::Receiver<Option<Arc<Entries>>>;
 
@@ -72,6 +82,12 @@ pub struct Writer {
     cleanup: bool,
     /// Whether the registrator is limited to one Compose project.
     is_sidecar: bool,
+    /// Whether to use other members when no configured endpoint responds.
+    discovers: bool,
+    /// Whether the member list updates `is_etcd_on_loopback`.
+    checks_loopback: bool,
+    is_etcd_on_loopback: watch::Sender<bool>,
+    members_error: LastError,
     marker: Marker,
     claim: Claim,
     renewal: Renewal,
@@ -139,6 +155,10 @@ impl Writer {
             on_exit: settings.on_exit,
             cleanup: settings.cleanup,
             is_sidecar: settings.rules.compose_project.is_some(),
+            discovers: false,
+            checks_loopback: false,
+            is_etcd_on_loopback: watch::Sender::new(settings.rules.is_etcd_on_loopback),
+            members_error: LastError::default(),
             marker: Marker::new(id, time),
             claim: Claim::Pending,
             renewal: Renewal::default(),
@@ -171,7 +191,7 @@ impl Writer {
     /// running containers' IDs and start times.
     pub(crate) fn for_engine(
         settings: &Settings,
-        source: Source,
+        source: &Source,
         runs: watch::Receiver<Vec<u64>>,
         metrics: Metrics,
     ) -> Self {
@@ -183,14 +203,15 @@ impl Writer {
         };
 
         let mut writer = Self { runs, engine_run, ..Self::new(settings, &host.name, metrics) };
-        writer.predecessors = Some(Predecessors::new(engine, Scope::new(settings)));
+        writer.predecessors = Some(Predecessors::new(engine.clone(), Scope::new(settings)));
 
         let address = settings.rules.forced_ip().or(host.address()).unwrap_or(NO_ADDRESS);
         writer.set_location(format!("{} {address} {kind}", host.name));
-        writer.marker.identity.starts_at_address = holds_address(&host);
-        writer.marker.identity.container = container;
+        writer.marker.identity.starts_at_address = holds_address(host);
+        writer.marker.identity.container = container.clone();
         writer.marker.is_optional = writer.is_sidecar;
-        writer.store.discovers = settings.discover_endpoints;
+        writer.discovers = settings.discover_endpoints;
+        writer.checks_loopback = settings.rules.depends_on_members();
 
         writer
     }
@@ -201,20 +222,27 @@ impl Writer {
     }
 
     /// Syncs keys until `leave` resolves, then removes them if `-deregister-on-exit` is set.
-    pub async fn run(mut self, updates: DesiredKeysReceiver, leave: oneshot::Receiver<()>) {
+    pub async fn run(mut self, updates: DesiredKeysReceiver, leave: oneshot::Receiver<Exit>) {
         self.updates = updates;
-        tokio::select! {
+        let exit = tokio::select! {
             biased;
-            _ = leave => {}
-            () = Box::pin(self.follow()) => {}
-        }
+            exit = leave => exit.unwrap_or(Exit::Failed),
+            () = Box::pin(self.follow()) => Exit::Failed,
+        };
 
         self.updates = watch::channel(None).1;
         if !self.is_ready {
             return;
         }
 
+        if exit == Exit::Failed {
+            self.log_remaining_keys();
+            return;
+        }
+
         if !self.on_exit {
+            self.log_remaining_keys();
+
             // Without this notice, the successor only starts later.
             let _ =
                 timeout(SHUTDOWN_TIMEOUT, self.marker.retire(&mut self.store, self.ownership.lease)).await;
@@ -346,7 +374,10 @@ impl Writer {
             Task::ReadLedger => Box::pin(self.read_ledger()).await,
             Task::TakeOver => Box::pin(self.take_over(&desired)).await,
             Task::WriteLedger => Box::pin(self.write_ledger()).await,
-            Task::ListMembers => Box::pin(self.store.refresh_endpoints()).await,
+            Task::ListMembers => {
+                self.store.prefer_configured();
+                Box::pin(self.list_members()).await
+            }
         };
 
         self.record(Work::Task(task), result);
@@ -356,6 +387,29 @@ impl Writer {
         match result {
             Err(error) if error.kind == Kind::LeaseGone && self.is_ready => self.on_lease_lost(),
             result => self.failures.record(work, result),
+        }
+    }
+
+    /// Says which keys outlive this process, because nothing removes them when their containers exit.
+    fn log_remaining_keys(&self) {
+        let keys = self.key_count();
+        if keys == 0 {
+            return;
+        }
+
+        if self.ttl.is_some() {
+            tracing::info!(
+                keys,
+                "leaving this host's keys in etcd, where they expire within {} s unless a registrator takes \
+                 them over; to remove them at exit, set -deregister-on-exit",
+                self.marker.ttl.as_secs()
+            );
+        } else {
+            tracing::warn!(
+                keys,
+                "leaving this host's keys in etcd, where they never expire, even if their containers exit; to \
+                 remove them, start the registrator with -deregister-on-exit and stop it again"
+            );
         }
     }
 
