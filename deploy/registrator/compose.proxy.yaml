@@ -16,6 +16,7 @@ services:
     # Docker may recreate its socket when it restarts, so the directory is mounted.
     volumes: ["/var/run:/host/run:ro"]
     ports: ["127.0.0.1:2375:2375"]
+    labels: { SERVICE_IGNORE: "1" }
     restart: always
   registrator:
     image: ${REGISTRY:-docker.io/library}/quorate-registrator:0.1.0
@@ -25,11 +26,15 @@ services:
     network_mode: host
     volumes: ["${CREDENTIALS:-/dev/null}:/users:ro"]
     environment:
-      DOCKER_HOST: tcp://127.0.0.1:2375
-      # Without CREDENTIALS, these are empty, which counts as unset.
-      ETCD_CA_CERT_FILE: ${CREDENTIALS:+/users/registrator/ca.crt}
-      ETCD_CERT_FILE: ${CREDENTIALS:+/users/registrator/tls.crt}
-      ETCD_KEY_FILE: ${CREDENTIALS:+/users/registrator/tls.key}
+      - DOCKER_HOST=tcp://127.0.0.1:2375
+      - ETCD_CA_CERT_FILE=/users/registrator/ca.crt
+      - ETCD_CERT_FILE=/users/registrator/tls.crt
+      - ETCD_KEY_FILE=/users/registrator/tls.key
+      # Without CREDENTIALS, these lines empty the three variables again, which turns TLS off. With it, they name
+      # variables that nothing reads. Compose 1.29 has no other way to set a variable conditionally.
+      - ETCD_CA_CERT_FILE${CREDENTIALS:-}=
+      - ETCD_CERT_FILE${CREDENTIALS:-}=
+      - ETCD_KEY_FILE${CREDENTIALS:-}=
     user: "65532:65532"
     group_add: ["${CREDENTIALS_GID:-65532}"]
     read_only: true

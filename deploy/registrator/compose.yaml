@@ -1,4 +1,5 @@
 # Runs the registrator with least privilege. Set these variables, and run `docker compose up -d` in this directory.
+# The command `docker-compose` of version 1.29 works too.
 #
 # REGISTRY         the registry that has the image, such as registry.example.com/you (default: the image of `docker load`)
 # ETCD             the registry URI, with the etcd endpoints and the key prefix; it starts with etcds:// for TLS
@@ -9,7 +10,8 @@
 # LISTEN           the address of /metrics and /readyz; use :8479 for a Prometheus on another host
 # OPTIONS          further flags, such as -output=traefik=traefik
 #
-# The keys stay in place while the registrator is upgraded. After `docker compose down`, they expire within 30 seconds.
+# The keys stay in place while the registrator is upgraded. After `docker compose down`, they expire within 30 seconds,
+# or never with -ttl 0. "Retire a host" in docs/guides/registrator.md shows how to remove them.
 services:
   registrator:
     image: ${REGISTRY:-docker.io/library}/quorate-registrator:0.1.0
@@ -21,11 +23,15 @@ services:
     # The parent directories are mounted, because Docker replaces its socket and Quorate replaces the user's directory.
     volumes: ["/var/run:/host/run:ro", "${CREDENTIALS:-/dev/null}:/users:ro"]
     environment:
-      DOCKER_HOST: unix:///host/run/docker.sock
-      # Without CREDENTIALS, these are empty, which counts as unset.
-      ETCD_CA_CERT_FILE: ${CREDENTIALS:+/users/registrator/ca.crt}
-      ETCD_CERT_FILE: ${CREDENTIALS:+/users/registrator/tls.crt}
-      ETCD_KEY_FILE: ${CREDENTIALS:+/users/registrator/tls.key}
+      - DOCKER_HOST=unix:///host/run/docker.sock
+      - ETCD_CA_CERT_FILE=/users/registrator/ca.crt
+      - ETCD_CERT_FILE=/users/registrator/tls.crt
+      - ETCD_KEY_FILE=/users/registrator/tls.key
+      # Without CREDENTIALS, these lines empty the three variables again, which turns TLS off. With it, they name
+      # variables that nothing reads. Compose 1.29 has no other way to set a variable conditionally.
+      - ETCD_CA_CERT_FILE${CREDENTIALS:-}=
+      - ETCD_CERT_FILE${CREDENTIALS:-}=
+      - ETCD_KEY_FILE${CREDENTIALS:-}=
     user: "65532:${DOCKER_GID:?}"
     group_add: ["${CREDENTIALS_GID:-65532}"]
     read_only: true

@@ -1,5 +1,5 @@
 # An application with its own registrator, which registers only this project's services, under /services/PROJECT/.
-# docs/guides/registrator.md has the steps.
+# docs/guides/registrator.md has the steps. This file needs `docker compose`, and does not load in Compose 1.29.
 #
 # REGISTRY         the registry that has the image, such as registry.example.com/you (default: the image of `docker load`)
 # ETCD_HOSTS       the members of the cluster: the contents of the EtcdUser's file `hosts`

@@ -1,6 +1,7 @@
 //! With each shipped file and the manual's production command, an upgrade of the registrator and a rolling deployment
 //! fail no request.
 
+mod compose_files;
 mod daemon_settings;
 mod mistakes;
 mod shell;
@@ -149,6 +150,8 @@ fn the_socket_proxy_fails_no_request_and_survives_a_restart_of_docker() {
         let entry_point = r#"["/program", "-W", "-f", "/haproxy.cfg"]"#;
         shell.import("tecnativa/docker-socket-proxy", Path::new("/usr/sbin/haproxy"), &copy, entry_point);
         check_compose(&shell, "deploy/registrator/compose.proxy.yaml", "", &BOTH);
+        let log = shell.run("docker logs registrator-registrator-1 2>&1");
+        assert!(log.contains("service on port 2375") && !log.contains("loopback"), "{log}");
         check_restart(&mut stage, &shell, "deploy/registrator/compose.proxy.yaml");
 
         stage.docker.set_live_restore(true);
@@ -173,6 +176,34 @@ fn the_guide_lists_a_key_that_the_fork_left_behind() {
         let list = page("docs/guides/registrator.md").block("unclaimed:");
         let listed = until_ok(|| output(&mut shell.command(&list)));
         assert!(listed.contains(key), "{listed}");
+    });
+}
+
+#[tag(soak, root, container_engine, clients)]
+#[test]
+fn the_guide_retires_a_host_whose_keys_have_no_lease() {
+    on_private_host(|docker| {
+        let (stage, shell, _exporter) = plain_host(docker);
+        let guide = tree::read("docs/guides/registrator.md");
+        let run_from_guide = |command: &str| {
+            assert!(guide.contains(&format!("`{command}`")), "the guide lacks {command:?}");
+            shell.run(command);
+        };
+        let start = |flags: &str| {
+            shell.run(&docker_run(&production_without_tls()).replace(" -ip=", &format!(" {flags} -ip=")));
+            wait_for_readiness(true);
+        };
+
+        start("-ttl=0");
+        run_from_guide("docker rm -f registrator");
+        shell.run("docker compose kill web");
+        stage.docker.run_web("other", "-p 80");
+        assert_eq!(stage.read(PREFIX).len(), 1, "the key of the killed container stays");
+
+        start("-ttl=0 -deregister-on-exit");
+        run_from_guide("docker stop registrator && docker rm registrator");
+        assert_eq!(stage.read(PREFIX).len(), 0);
+        assert_eq!(stage.read("quorate/").len(), 0);
     });
 }
 
