@@ -52,6 +52,9 @@ pub enum OperatorIdentity {
     Signed(Box<CaSet>),
     /// A stored certificate is used, because no CA is available to sign.
     Kept(Identity),
+    /// A member's certificate is used, because the CA and the stored certificate are both lost. It has no role in etcd, so the
+    /// previous certificate, if any, stays in use instead.
+    Borrowed(Identity),
 }
 
 /// A cache of the operator's certificates for one cluster.
@@ -121,6 +124,7 @@ fn renew(
 ) -> Result<(), IdentityError> {
     let (source, config, until) = match identity {
         OperatorIdentity::Nothing => return Ok(()),
+        OperatorIdentity::Borrowed(_) if cached.is_some() => return Ok(()),
         OperatorIdentity::Signed(authorities) => {
             let Some(issuer) = authorities.issuer() else {
                 return Ok(());
@@ -142,7 +146,7 @@ fn renew(
             let config = tls_config(&authorities.bundle(), Some((&issued.certificate, &issued.key)))?;
             (source, config, until)
         }
-        OperatorIdentity::Kept(stored) => {
+        OperatorIdentity::Kept(stored) | OperatorIdentity::Borrowed(stored) => {
             let source = Source::Stored(stored.clone());
             if cached.as_ref().is_some_and(|cached| cached.is_current(&source, now)) {
                 return Ok(());

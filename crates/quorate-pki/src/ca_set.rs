@@ -30,8 +30,14 @@ pub struct CaSet {
     trusted: Vec<(Certificate, String)>,
     /// The signing CA.
     issuer: Option<Ca>,
+    /// The ID of the CA that is meant to sign, even if it cannot.
+    appointed: Option<String>,
+    /// Whether the newest CA has its key, and waits to become the signing CA.
+    has_successor: bool,
     /// A message that describes why the stored CAs are incomplete or unusable.
     problem: Option<String>,
+    /// Whether an entry is missing or damaged.
+    is_damaged: bool,
 }
 
 impl CaSet {
@@ -52,19 +58,24 @@ impl CaSet {
             .trusted
             .sort_by_key(|(facts, _)| (newest == Some(&*facts.id.0), facts.since, facts.id.clone()));
 
-        match authorities.load_issuer(entries) {
-            Ok(issuer) => authorities.issuer = Some(issuer),
-            Err(error) => problems.push(error),
-        }
+        // Without an `issuer` entry, the oldest CA signs.
+        let oldest = authorities.trusted.first().map(|(facts, _)| facts.id.0.clone());
+        authorities.appointed = entries.get(ISSUER).map(|id| id.trim().to_owned()).or(oldest);
 
         // The next CA must be able to sign before members are configured to trust it.
-        if let Some(next) = authorities.next_issuer()
-            && let Err(error) = authorities.load(entries, &next.0)
-        {
-            problems.push(error);
+        let successor = authorities.next_issuer().map(|next| authorities.load(entries, &next.0));
+        authorities.has_successor = matches!(successor, Some(Ok(_)));
+
+        match authorities.load_issuer(entries) {
+            Ok(issuer) => authorities.issuer = Some(issuer),
+            // The rotation that is in progress does not need the old key.
+            Err(_) if authorities.has_successor => {}
+            Err(error) => problems.push(error),
         }
+        problems.extend(successor.and_then(Result::err));
 
         authorities.problem = problems.first().map(|cause| authorities.problem_message(cause));
+        authorities.is_damaged = authorities.problem.is_some();
         authorities
     }
 
@@ -75,7 +86,7 @@ impl CaSet {
 
     /// Creates a set of externally managed CAs. `issuer` is set only if Quorate signs certificates with one.
     pub(super) fn external(trusted: Vec<(Certificate, String)>, issuer: Option<Ca>) -> Self {
-        let mut authorities = Self { trusted, issuer, problem: None };
+        let mut authorities = Self { trusted, issuer, ..Self::default() };
         authorities.trusted.sort_by_key(|(facts, _)| (facts.since, facts.id.clone()));
         authorities.trusted.dedup_by(|(a, _), (b, _)| a.id == b.id);
         authorities
@@ -108,20 +119,14 @@ impl CaSet {
         Self { problem: Some(reason), ..Self::default() }
     }
 
-    /// Loads the CA that the `issuer` entry names, or else the oldest CA.
     fn load_issuer(&self, entries: &BTreeMap<String, String>) -> Result<Ca, String> {
-        if let Some(id) = entries.get(ISSUER) {
-            return self.load(entries, id.trim());
-        }
-
-        let (oldest, _) = self.trusted.first().ok_or("no CA certificate found")?;
-        self.load(entries, &oldest.id.0)
+        self.load(entries, self.appointed.as_ref().ok_or("no CA certificate found")?)
     }
 
-    /// Returns the newest CA, unless it signs already.
+    /// Returns the newest CA, unless it is meant to sign already.
     fn next_issuer(&self) -> Option<&CaId> {
         let (newest, _) = self.trusted.last()?;
-        if self.is_issuer(&newest.id) {
+        if self.appointed.as_ref() == Some(&newest.id.0) {
             return None;
         }
         Some(&newest.id)
@@ -184,26 +189,49 @@ impl CaSet {
         Certificates {
             authorities: self.trusted.iter().map(|(facts, _)| certificates::Ca::from(facts)).collect(),
             issuer: self.issuer.as_ref().map(|issuer| issuer.id().clone()),
-            leaf_certificates: Vec::new(),
             problem: self.problem.clone(),
-            defect: None,
+            is_damaged: self.is_damaged,
+            ..Certificates::default()
         }
     }
 
+    /// Returns whether a new CA is trusted, and no CA signs until it takes the place of a lost one.
+    pub fn is_replacing_lost_issuer(&self) -> bool {
+        self.issuer.is_none() && self.has_successor
+    }
+
+    /// Returns the entries that put back the certificates of lost CAs, from the members' CA bundles. The members have to keep
+    /// trusting those CAs during a rotation. Returns none if a CA can sign.
+    pub fn recovered_from<'p>(&self, bundles: impl IntoIterator<Item = &'p str>) -> BTreeMap<String, String> {
+        if self.issuer.is_some() {
+            return BTreeMap::new();
+        }
+
+        let mut entries = BTreeMap::new();
+        for pem in bundles.into_iter().flat_map(blocks) {
+            if let Ok(facts) = Certificate::read(&pem)
+                && self.certificate(&facts.id).is_none()
+            {
+                entries.insert(certificate(&facts.id.0), pem);
+            }
+        }
+        entries
+    }
+
     /// Generates a new CA and returns the entries to store. Returns no entries if a rotation is in progress,
-    /// that is, if the newest trusted CA is not yet the signing CA.
+    /// that is, if the newest trusted CA waits to become the signing CA.
     ///
     /// # Errors
     /// Returns an error if the key or the certificate cannot be generated.
     pub fn with_another(&self, name: &str, now: Timestamp, lifetime: Duration) -> Result<Entries, PkiError> {
-        if self.next_issuer().is_some() {
+        if self.has_successor {
             return Ok(Entries::new());
         }
 
         let generated = Ca::generate(name, now, lifetime)?;
         let id = &generated.id().0;
         // Always store the issuer: earlier releases omit the entry, and then the oldest CA signs implicitly.
-        let issuer_id = self.issuer.as_ref().map_or(id, |issuer| &issuer.id().0);
+        let issuer_id = self.appointed.as_ref().unwrap_or(id);
 
         Ok(Entries::from([
             (certificate(id), Some(generated.certificate().to_owned())),
@@ -366,6 +394,36 @@ mod tests {
             assert_eq!(observed.issuer, None);
         }
         assert!(CaSet::from_entries(&BTreeMap::new()).observed().problem.is_some());
+    }
+
+    #[test]
+    fn a_lost_ca_stays_trusted_until_its_successor_signs() {
+        for (case, is_lost) in
+            [("its key", (|name| name.ends_with(".key")) as fn(&str) -> bool), ("everything", |_| true)]
+        {
+            let mut stored = BTreeMap::new();
+            let known = applied(&mut stored, CaSet::default().with_another("demo", now(), YEAR).unwrap());
+            let old = known.issuer().unwrap().id().clone();
+            let members_bundle = known.bundle();
+            assert!(known.recovered_from(["garbage", &*members_bundle]).is_empty());
+
+            stored.retain(|name, _| !is_lost(name));
+            stored.extend(CaSet::from_entries(&stored).recovered_from(["garbage", &*members_bundle]));
+            let known = CaSet::from_entries(&stored);
+            assert!(known.observed().is_damaged, "{case}");
+
+            let known = applied(&mut stored, known.with_another("demo", now(), YEAR).unwrap());
+            let Certificates { authorities, issuer, problem, .. } = known.observed();
+            assert_eq!(
+                (authorities.len(), &authorities[0].id, issuer, problem),
+                (2, &old, None, None),
+                "{case}"
+            );
+            assert!(known.with_another("demo", now(), YEAR).unwrap().is_empty(), "{case}: one at a time");
+
+            let known = applied(&mut stored, CaSet::appointing(&authorities[1].id));
+            assert_eq!((known.issuer().unwrap().id(), known.observed().problem), (&authorities[1].id, None));
+        }
     }
 
     #[test]

@@ -38,7 +38,8 @@ impl CaSet {
     /// for renewal. Files that a change of TLS made unnecessary are kept, because clients may still refer to them.
     ///
     /// # Errors
-    /// Returns an error if issuing the certificate fails, or if no CA can sign and the user has no password.
+    /// Returns an error if issuing the certificate fails, or if no CA can sign and the user has no password. While a lost CA
+    /// is being replaced, a user with a certificate gets the new bundle.
     pub fn files_of(
         &self,
         user: &UserCredentials<'_>,
@@ -83,7 +84,7 @@ impl CaSet {
                 files.insert("tls.key", issued.key.reveal().to_owned());
                 files.insert("tls.crt", issued.certificate);
             }
-        } else if user.password.is_none() {
+        } else if user.password.is_none() && !(self.is_replacing_lost_issuer() && stored_name.is_some()) {
             return Err(PkiError::Unmade("the key of the client CA is not available".into()));
         }
 

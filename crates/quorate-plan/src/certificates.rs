@@ -58,6 +58,10 @@ pub struct Certificates {
     pub problem: Option<String>,
     /// A defect of the member certificates that does not prevent their use.
     pub defect: Option<String>,
+    /// Whether the problem is that a file of a managed CA is missing or damaged.
+    pub is_damaged: bool,
+    /// The common names in the external certificates that the members share, now or after a change of CA.
+    pub member_names: BTreeSet<String>,
 }
 
 impl Certificates {

@@ -27,7 +27,7 @@ fn borrowed_key_pair(identity: OperatorIdentity) -> Option<(String, SecretKey)> 
             Some((issued.certificate, issued.key))
         }
         OperatorIdentity::Kept(stored) => Some((stored.certificate, stored.key)),
-        OperatorIdentity::Nothing => None,
+        OperatorIdentity::Borrowed(_) | OperatorIdentity::Nothing => None,
     }
 }
 

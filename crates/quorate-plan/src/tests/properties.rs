@@ -66,7 +66,7 @@ fn certificates() -> impl Strategy<Value = Certificates> {
                 .map(|(n, issuer, seconds)| leaf(&name(n).0, issuer, seconds))
                 .collect(),
             problem: problem.then(|| "a Secret is missing".into()),
-            defect: None,
+            ..Certificates::default()
         })
 }
 
