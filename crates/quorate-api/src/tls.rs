@@ -21,7 +21,8 @@ pub struct Tls {
     pub client: Option<ClientTls>,
     /// How long clients have to load their new files when a CA is rotated or replaced, such as 90s, 10m or
     /// 24h. The rotation waits this long twice: before the new CA issues certificates, and before the old CA
-    /// is no longer trusted. Defaults to 2m, and to 5s in local mode.
+    /// is no longer trusted. Defaults to 2m, and to 5s in local mode. If this is unset, the automatic rotation
+    /// of a managed client CA waits 30 days instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::window())]
@@ -97,7 +98,8 @@ pub struct ClientTls {
     #[x_kube(validation = rules::object_name())]
     pub secret_name: Option<String>,
     /// Name of a Secret with the client certificate (tls.crt and tls.key) that the operator presents to
-    /// members. Defaults to secretName. Only allowed when mode is Secret.
+    /// members. Defaults to secretName. Authentication needs a certificate with another common name than the
+    /// members', unless serverOnly or plaintext is set. Only allowed when mode is Secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::NAME_LENGTH))]
     #[x_kube(validation = rules::object_name())]

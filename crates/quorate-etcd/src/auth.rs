@@ -123,13 +123,6 @@ impl MemberClient {
         Ok((name, permissions.collect()))
     }
 
-    /// Returns whether etcd accepts the password in this client's credentials.
-    pub async fn can_log_in(&self) -> bool {
-        self.grpc(Call::ChangeAuth, async move |etcd| Ok(etcd.log_in().await.is_ok()))
-            .await
-            == Ok(true)
-    }
-
     /// Returns whether `user` can log in with `password`.
     ///
     /// # Errors

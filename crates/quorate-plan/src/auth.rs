@@ -9,7 +9,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -29,8 +28,6 @@ pub const MARKER_PREFIX: &str = "quorate::";
 /// Why a user is not ready while [`AuthStore::may_issue_credentials`] is false, and how to end that.
 pub const NOT_ENFORCED: &str = "authentication is off, so credentials give access to all keys and new users get none; \
                                 set the cluster's spec.auth.mode to Enabled, or to Disabled to accept that";
-/// The name prefix of the empty role that records when access was revoked.
-pub(super) const REVOKED: &str = "quorate::revoked:";
 /// The prefix of the key in a password mark.
 const PASSWORD_MARK: &[u8] = b"quorate::password:";
 
@@ -210,19 +207,24 @@ impl AuthStore {
         self.enabled || mode == Some(false)
     }
 
-    /// Returns the times at which access was revoked, each with the role that records it. A record is kept
-    /// until all members have restarted.
-    pub(super) fn revocations(&self) -> impl Iterator<Item = (Timestamp, &String)> {
-        self.roles
-            .keys()
-            .filter_map(|role| Some((role.strip_prefix(REVOKED)?.parse().ok()?, role)))
+    /// Returns whether a user has a role.
+    pub(super) fn has_role(&self, user: &str, role: &str) -> bool {
+        self.users.get(user).is_some_and(|roles| roles.iter().any(|name| name == role))
+    }
+
+    /// Returns whether a user has all permissions.
+    pub(super) fn is_root(&self, user: &str) -> bool {
+        self.has_role(user, ROOT)
+    }
+
+    /// Returns the permissions of a role that Quorate created.
+    pub(super) fn granted(&self, role: &str) -> &[Permission] {
+        self.roles.get(role).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// Returns whether a user needs a password and is not known to have the current one.
     pub(super) fn lacks_password(&self, user: &str) -> bool {
-        self.password_role
-            .as_ref()
-            .is_some_and(|role| self.users.get(user).is_none_or(|roles| !roles.contains(role)))
+        self.password_role.as_ref().is_some_and(|role| !self.has_role(user, role))
     }
 
     /// Applies a change that etcd has accepted, which avoids reading all users again.

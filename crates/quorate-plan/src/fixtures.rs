@@ -152,6 +152,7 @@ pub fn none(size: i64) -> World {
         members: Vec::new(),
         unresponsive: Default::default(),
         missing_role: None,
+        login: Default::default(),
         rejected_logins: [].into(),
         configurations: Default::default(),
         attempts: None,

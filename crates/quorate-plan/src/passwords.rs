@@ -2,16 +2,16 @@
 //!
 //! There are two ways to log in under TLS, and each has a hazard:
 //!
-//! * A user with `spec.password` has a certificate without a common name. If such a client calls etcd's JSON
-//!   gateway without a token, etcd attributes the request to the member's own certificate. A member's name must
-//!   therefore never have a role. Quorate grants none, and creates no such user while someone else has.
+//! * A user with `spec.password` has a certificate without a common name, with which it could use the [gateway] in a member's
+//!   name. Quorate creates no such user while that name has a role.
 //! * With `spec.tls.client.serverOnly`, members ask for no certificate. They must keep asking until authentication
 //!   is enabled, and authentication must stay enabled until they ask again.
 
 use std::borrow::Cow;
 
 use crate::{
-    auth::{ADMIN, AuthStore, Permission, ROLE_PREFIX, ROOT, Users, password_marks, role_of},
+    auth::{ADMIN, AuthStore, Permission, Users, password_marks, role_of},
+    gateway,
     name::MemberName,
     world::World,
 };
@@ -25,18 +25,14 @@ pub(crate) fn has_server_only_member(world: &World) -> bool {
 }
 
 /// Returns whether the admin user can take over from the operator's certificate, provided that its password works.
-pub fn admin_is_ready(store: &AuthStore) -> bool {
-    let is_root = store
-        .users
-        .get(ADMIN)
-        .is_some_and(|roles| roles.iter().any(|role| role == ROOT));
-    store.enabled && is_root
+pub(crate) fn admin_is_ready(store: &AuthStore) -> bool {
+    store.enabled && store.is_root(ADMIN)
 }
 
-/// Returns why a certificate without a common name would give access to a client that has not logged in.
+/// Returns why a certificate without a common name may give access to a client that has not logged in.
 pub(crate) fn gateway_hazard(world: &World, store: &AuthStore) -> Option<String> {
-    let is_member = |name: &str| MemberName::is_of(&world.cluster, name);
-    if let Some(foreign) = world.members.iter().find(|member| !is_member(&member.name.0)) {
+    let mut members = world.members.iter();
+    if let Some(foreign) = members.find(|member| !MemberName::is_of(&world.cluster, &member.name.0)) {
         return Some(format!(
             "users with spec.password are created after {} has been replaced, because Quorate did not issue its \
              certificate",
@@ -44,20 +40,11 @@ pub(crate) fn gateway_hazard(world: &World, store: &AuthStore) -> Option<String>
         ));
     }
 
-    // An earlier release created managed users for members, and those are deleted before any user is added.
-    let is_managed = |user: &str| store.roles.contains_key(&format!("{ROLE_PREFIX}{user}"));
-    let (user, _) = store
-        .users
-        .iter()
-        .find(|(user, roles)| is_member(user) && !roles.is_empty() && !is_managed(user))?;
-    Some(format!(
-        "the etcd user {user} is named after a member, so users with spec.password could use its roles without \
-         logging in; run `etcdctl user delete {user}`"
-    ))
+    gateway::hazard(world, store)
 }
 
 /// Returns the users to reconcile. A user whose password is unknown, is too long or cannot be set safely keeps the
-/// password that it has, and is left out if it does not exist.
+/// password that it has, and is left out if it does not exist. A user that the gateway would act as is always left out.
 pub(crate) fn feasible<'u>(world: &World, store: &AuthStore, users: &'u Users) -> Cow<'u, Users> {
     let with_password: Vec<_> = users
         .iter()
@@ -82,6 +69,10 @@ pub(crate) fn feasible<'u>(world: &World, store: &AuthStore, users: &'u Users) -
         } else {
             feasible.to_mut().remove(user);
         }
+    }
+
+    for user in users.keys().filter(|user| gateway::is_exposed(world, user)) {
+        feasible.to_mut().remove(user);
     }
 
     feasible

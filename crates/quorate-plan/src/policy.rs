@@ -45,6 +45,8 @@ pub struct Policy {
     pub certificate_lifetime: Duration,
     /// How long a new CA or certificate takes to reach every client, through files or a mounted Secret.
     pub propagation_delay: Duration,
+    /// How long each step of a client CA's rotation waits if nobody has requested that rotation.
+    pub rotation_notice: Duration,
 }
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -70,6 +72,7 @@ impl Default for Policy {
             ca_lifetime: DAY * 3650,
             certificate_lifetime: DAY * 365,
             propagation_delay: Duration::from_secs(5),
+            rotation_notice: DAY * 30,
         }
     }
 }

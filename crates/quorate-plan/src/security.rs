@@ -5,6 +5,7 @@
 
 use crate::{
     certificates::Source,
+    probe_errors::Login,
     transport::{Channel, Listen, Side, Sides, Transport},
     world::{Desired, Member, SecurityRecord, World},
 };
@@ -67,14 +68,31 @@ pub fn requires_auth(desired: &Desired, record: SecurityRecord) -> bool {
 
 /// Returns whether a member is known to accept TLS clients without a certificate, which proves that `serverOnly` was found
 /// to be safe. A member with an unknown template is only assumed to follow the spec.
-pub fn has_begun_server_only(world: &World) -> bool {
+pub(crate) fn has_begun_server_only(world: &World) -> bool {
     let mut known = world.members.iter().filter(|member| !member.has_unknown_template);
     known.any(|member| member.server_only && !member.data.is_absent())
+}
+
+/// Returns whether authentication is enabled, according to the best evidence.
+pub(crate) fn is_auth_enabled(world: &World) -> bool {
+    match &world.auth {
+        Some(store) => store.enabled,
+        None if world.missing_role.is_some() => true,
+        // etcd would deny an operator that has no user, so the record must be of other data.
+        None if world.login == Login::Anonymous => false,
+        None => world.configurations.security.is_auth_enabled,
+    }
+}
+
+/// Returns whether the spec asks for authentication that is not known to be enabled.
+pub(crate) fn is_auth_pending(world: &World) -> bool {
+    world.desired.auth == Some(true) && !is_auth_enabled(world)
 }
 
 /// Returns the record that matches the observation. What cannot be observed keeps its recorded value.
 pub(crate) fn next_record(world: &World) -> SecurityRecord {
     let mut record = world.configurations.security;
+    record.has_admitted_clients = has_admitted_clients(world);
     if world.record.cluster_id.is_none() {
         return record;
     }
@@ -92,4 +110,22 @@ pub(crate) fn next_record(world: &World) -> SecurityRecord {
     }
 
     record
+}
+
+/// See [`SecurityRecord::has_admitted_clients`].
+fn has_admitted_clients(world: &World) -> Option<bool> {
+    if world.record.cluster_id.is_none() {
+        return (world.desired.auth == Some(true)).then_some(false);
+    }
+    if !is_auth_pending(world) {
+        return None;
+    }
+
+    let is_in_service = |member: &Member| member.report.is_some() && !member.awaits_service;
+    let is_serving = world.members.iter().any(is_in_service);
+    world
+        .configurations
+        .security
+        .has_admitted_clients
+        .or(is_serving.then_some(true))
 }

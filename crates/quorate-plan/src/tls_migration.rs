@@ -11,7 +11,7 @@
 //! A member's next stage depends only on the observed state, so reverting the spec reverses the switch from
 //! wherever it is.
 
-use super::trust;
+use super::{lockout, trust};
 use crate::{
     name::MemberName,
     security::desired_listeners,
@@ -105,7 +105,23 @@ pub(crate) fn next(world: &World, member: &Member) -> Transport {
         None => current.client.clone(),
     };
 
-    Transport { peer, client }
+    Transport { peer, client: without_lockout(world, &current.client, client) }
+}
+
+/// Returns the client settings `next`, but with the current listeners while a change of those could lock Quorate out.
+fn without_lockout(world: &World, current: &Channel, next: Channel) -> Channel {
+    let is_held = lockout::leads_to_plaintext(current.listen, next.listen)
+        && lockout::obstacle_to_plaintext(world).is_some();
+    if !is_held {
+        return next;
+    }
+
+    let trust = if next.listen == Listen::Plain {
+        current.trust.clone()
+    } else {
+        next.trust
+    };
+    Channel { listen: current.listen, trust }
 }
 
 /// Returns the next stage of the peer or client settings.
@@ -132,7 +148,17 @@ fn stage(current: &Channel, goal: &Channel, is_old_scheme_unused: bool) -> Chann
 /// that the existing members trust.
 pub(crate) fn joining(world: &World) -> Transport {
     let listed_members = ListedMembers::new(world);
-    Transport::each(|side| joining_channel(world, &listed_members.members, side))
+    let Transport { peer, client } =
+        Transport::each(|side| joining_channel(world, &listed_members.members, side));
+
+    // A new member must not be the first with a plaintext port while the others wait to get theirs.
+    let channels = || listed_members.members.iter().map(|member| &member.transport.client);
+    match channels().next() {
+        Some(first) if channels().all(|channel| channel.listen == first.listen) => {
+            Transport { peer, client: without_lockout(world, first, client) }
+        }
+        _ => Transport { peer, client },
+    }
 }
 
 fn joining_channel(world: &World, members: &[&Member], side: Side) -> Channel {

@@ -42,7 +42,11 @@ pub(crate) fn obstacle(world: &World, side: Side) -> Option<Obstacle> {
     }
 
     if let Some(problem) = &certificates.problem {
-        return Some(Obstacle::lasting(Reason::NotUsable, format!("{side} certificates: {problem}")));
+        let message = format!("{side} certificates: {problem}");
+        if certificates.is_damaged && source == Source::Managed {
+            return Some(lost_ca(world, side, message));
+        }
+        return Some(Obstacle::lasting(Reason::NotUsable, message));
     }
     if would_lock_out_users(world, side) {
         let message = "the new source of client certificates cannot issue certificates for EtcdUsers, so the previous source \
@@ -55,6 +59,22 @@ pub(crate) fn obstacle(world: &World, side: Side) -> Option<Obstacle> {
     }
 
     untrusted(world, side).map(|message| Obstacle::lasting(Reason::Untrusted, message))
+}
+
+/// Returns whether the managed CA of `side` is lost, and the members have what they need to restart during its replacement.
+pub(crate) fn is_replaceable(world: &World, side: Side) -> bool {
+    let certificates = world.certificates.get(side);
+    let is_missing = certificates.authorities.is_empty() && certificates.problem.is_none();
+
+    *world.desired.tls.get(side) == Source::Managed
+        && (is_missing || certificates.is_damaged)
+        && world.record.open_join().is_none()
+        && listeners(world, side).all(|member| has_certificate(world, member, side))
+}
+
+fn has_certificate(world: &World, member: &Member, side: Side) -> bool {
+    let leaves = &world.certificates.get(side).leaf_certificates;
+    leaves.iter().any(|leaf| leaf.holder == member.name.0)
 }
 
 /// Returns whether a change of CA would leave EtcdUsers without the certificates that they need.
@@ -80,17 +100,23 @@ fn missing_ca(world: &World, side: Side, source: Source) -> Obstacle {
         return Obstacle { reason: Reason::Waiting, message, is_transient: true };
     }
 
-    let message = format!(
-        "the {side} CA is missing, and members still trust {}; restore the CA from a copy, or \
-         create a new CA: set spec.tls.{side}.mode to Disabled, wait until no member uses {side} \
-         TLS, and then set it to Managed",
-        names(&trusted)
-    );
+    let trusted = names(&trusted);
+    lost_ca(
+        world,
+        side,
+        format!("the {side} CA is missing, and members still trust {trusted}; restore it from a copy"),
+    )
+}
+
+fn lost_ca(world: &World, side: Side, mut message: String) -> Obstacle {
+    if is_replaceable(world, side) {
+        message += ". Without a copy, replace the CA with `quorate rotate-certificates`";
+    }
     Obstacle::lasting(Reason::AuthorityLost, message)
 }
 
-/// Describes members that have lost their Secrets together with the CA. They cannot restart, so TLS cannot be disabled
-/// either, and all members have to get a new CA at once.
+/// Describes members that have lost their Secrets together with the CA. They cannot restart, so all members have to get a
+/// new CA at once.
 fn lost_secrets(world: &World, side: Side) -> Option<String> {
     let certificates = world.certificates.get(side);
     let is_lost = certificates.authorities.is_empty() && certificates.problem.is_none();
@@ -99,7 +125,7 @@ fn lost_secrets(world: &World, side: Side) -> Option<String> {
     }
 
     let secrets: Vec<_> = listeners(world, side)
-        .filter(|member| certificates.leaf_certificates.iter().all(|leaf| leaf.holder != member.name.0))
+        .filter(|member| !has_certificate(world, member, side))
         .map(|member| format!("{}-tls", member.name))
         .collect();
     if secrets.is_empty() {

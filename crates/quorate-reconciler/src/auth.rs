@@ -7,9 +7,9 @@ use jiff::Timestamp;
 use quorate_etcd::{Failure, MemberClient};
 use quorate_pki::Password;
 use quorate_plan::{
-    self as plan, ClusterId, Membership, World,
+    self as plan, ClusterId, Login, Membership, World,
     auth::{ADMIN, AuthChange, AuthStore, MARKER_PREFIX, Permission, UserState},
-    creations,
+    creations, lockout,
 };
 use tokio::time::Instant;
 use tracing::debug;
@@ -83,7 +83,9 @@ impl AuthCache {
             && cached.store.password_role == password_role
         {
             world.auth = Some(Arc::clone(&cached.store));
-            if cached.is_recent(world, index) && plan::auth_changes(world, Timestamp::now()).is_empty() {
+            let has_pending_change = !plan::auth_changes(world, Timestamp::now()).is_empty()
+                || (cached.store.enabled && lockout::is_leaving_certificates(world));
+            if cached.is_recent(world, index) && !has_pending_change {
                 return;
             }
         }
@@ -127,8 +129,13 @@ impl AuthCache {
         };
 
         let users = users_with_login(world, store);
+        let tries_admin = users.contains(&ADMIN);
         let password_of = |user: &str| password_for(&self.user_passwords, world, &admin, user);
         world.rejected_logins = self.logins.run(client, users, password_of).await;
+
+        if tries_admin && self.logins.is_confirmed(ADMIN) {
+            world.login = Login::Confirmed;
+        }
     }
 
     /// Applies a change to etcd and to the cache. A failure clears the cache. `password` is the password of a user that
@@ -139,7 +146,7 @@ impl AuthCache {
         change: &AuthChange,
         password: Option<Password>,
     ) -> Result<(), Failure> {
-        let result = Box::pin(client.change_auth(change.clone(), password)).await;
+        let result = Box::pin(self.send(client, change, password)).await;
         if result.is_err() {
             self.cached = None;
             self.failed_at = Some(Instant::now());
@@ -149,6 +156,21 @@ impl AuthCache {
         }
 
         result
+    }
+
+    async fn send(
+        &self,
+        client: &MemberClient,
+        change: &AuthChange,
+        password: Option<Password>,
+    ) -> Result<(), Failure> {
+        // etcd tries no password while authentication is off, and someone may have changed the admin's since it was set.
+        let uses_passwords = self.cached.as_ref().is_some_and(|cached| cached.store.password_role.is_some());
+        if uses_passwords && *change == AuthChange::Switch(true) {
+            client.apply_password().await?;
+        }
+
+        client.change_auth(change.clone(), password).await
     }
 }
 

@@ -124,9 +124,7 @@ impl<P: Platform> Reconciler<P> {
         self.maintenance.observe(&mut world, &self.clients).await;
         self.auth.observe(&mut world, &self.clients).await;
         Box::pin(self.auth.check_logins(&mut world, &self.clients)).await;
-        self.server_only
-            .apply(&mut world, &self.clients, replaced_exposed_members)
-            .await;
+        self.server_only.apply(&mut world, replaced_exposed_members);
 
         if self.generation != generation {
             self.generation = generation;

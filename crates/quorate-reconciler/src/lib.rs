@@ -99,7 +99,7 @@ pub struct Reconciler<P> {
     attempts: Option<Attempts>,
     published: Option<ClusterStatus>,
     settled: bool,
-    /// Whether authentication was last known to be required but not enabled.
+    /// Whether the last pass has withheld the members from clients until authentication is enabled.
     awaits_authentication: bool,
     published_at: Option<Instant>,
     /// When clients could first learn of the latest drain.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_etcd::MemberClient;
 use quorate_pki::Password;
-use quorate_plan::auth::AuthChange;
+use quorate_plan::auth::{ADMIN, AuthChange};
 
 /// The maximum number of logins in one reconcile pass. Each takes the member about 100 ms.
 const BATCH: usize = 5;
@@ -26,9 +26,19 @@ impl LoginChecks {
     /// Takes note of a change that etcd has accepted.
     pub(crate) fn record(&mut self, change: &AuthChange) {
         if let AuthChange::UserAddWithPassword(user) = change {
-            self.checked.insert(user.clone());
             self.rejected.remove(user);
+            // Quorate's own access depends on the admin's password, so only a login confirms that one.
+            if user == ADMIN {
+                self.checked.remove(user);
+            } else {
+                self.checked.insert(user.clone());
+            }
         }
+    }
+
+    /// Returns whether etcd has accepted a user's password since someone else last changed the auth store.
+    pub(crate) fn is_confirmed(&self, user: &str) -> bool {
+        self.checked.contains(user) && !self.rejected.contains(user)
     }
 
     /// Tries the next logins that are due among `users`, and returns all rejected users.

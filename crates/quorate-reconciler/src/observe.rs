@@ -9,10 +9,11 @@ use futures::future::join_all;
 use quorate_etcd::{Class, Credentials, Endpoint, Failure, MemberClient, Observer, http::Http};
 use quorate_pki::Password;
 use quorate_plan::{
-    ClusterId, EtcdVersion, Member, MemberId, MemberListEntry, MemberName, Membership, MissingRole, Policy,
-    ProbeError, Report, Scheme, World,
+    ClusterId, EtcdVersion, Login, Member, MemberId, MemberListEntry, MemberName, Membership, MissingRole,
+    Policy, ProbeError, Report, Scheme, World,
     auth::ADMIN,
     divergence::{Divergence, Outcome},
+    gateway,
     hosts::Host,
     join::Join,
     maintenance::Findings,
@@ -247,8 +248,6 @@ pub async fn observe_world(
         },
     };
 
-    let missing_role = missing_role(clients, &members, divergence.as_ref());
-
     let mut world = World {
         cluster: observed.cluster,
         uid: observed.uid,
@@ -260,7 +259,12 @@ pub async fn observe_world(
         members,
         source_members: old,
         unresponsive,
-        missing_role,
+        missing_role: None,
+        login: if clients.user().is_some() {
+            Login::Unconfirmed
+        } else {
+            Login::Anonymous
+        },
         membership,
         certificates: observed.certificates,
         snapshots: observed.snapshots,
@@ -283,6 +287,7 @@ pub async fn observe_world(
         findings: Findings::default(),
         policy,
     };
+    world.missing_role = missing_role(clients, &world);
     quota::restrict(&mut world);
     world
 }
@@ -317,12 +322,10 @@ async fn query_members(
 }
 
 /// Returns the user that lacks the root role, if etcd has denied a data comparison or a Status call.
-fn missing_role(
-    clients: &Clients,
-    members: &[Member],
-    divergence: Option<&Divergence>,
-) -> Option<MissingRole> {
-    let is_comparison_denied = divergence.is_some_and(|last| last.outcome == Outcome::Forbidden);
+fn missing_role(clients: &Clients, world: &World) -> Option<MissingRole> {
+    let members = &world.members;
+    let is_comparison_denied =
+        world.divergence.as_ref().is_some_and(|last| last.outcome == Outcome::Forbidden);
     // A login to a member that is not serving fails with any password, so it proves nothing about the role.
     let is_status_denied = members
         .iter()
@@ -332,9 +335,21 @@ fn missing_role(
         return None;
     }
 
-    let logs_in = members.iter().any(|member| member.server_only);
-    let user = if logs_in { Some(ADMIN.into()) } else { clients.user() };
-    Some(MissingRole { user })
+    let Some(user) = clients.user() else {
+        return Some(MissingRole::NoUser);
+    };
+    let is_members_name = gateway::is_member_name(world, &user);
+    let logs_in = user == ADMIN
+        || members.iter().any(|member| member.server_only)
+        || (is_members_name && clients.password().is_some());
+
+    Some(if logs_in {
+        MissingRole::Password
+    } else if is_members_name {
+        MissingRole::MemberCertificate
+    } else {
+        MissingRole::Certificate(user)
+    })
 }
 
 /// Fills in the leader when etcd's authentication denies the Status call. In that case each member reports

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use quorate_plan::{
-    Draining, MemberName, Step, World, links,
+    Draining, MemberName, Step, World, links, lockout,
     status::{self, ClusterStatus, Role},
 };
 
@@ -37,10 +37,8 @@ impl<P: Platform> Reconciler<P> {
     }
 
     /// Routes clients to the members that are in service, and away from the others. `status` describes `world`.
-    ///
-    /// No member enters service while the spec asks for authentication that is not enabled yet.
     pub(super) async fn route(&mut self, world: &World, status: &ClusterStatus) -> Result<(), P::Error> {
-        self.awaits_authentication = self.is_authentication_pending(world);
+        self.awaits_authentication = lockout::withholds_clients(world);
         let Some(mut open) = status::in_service(world) else {
             return self.keep_routing(status).await;
         };
@@ -53,19 +51,6 @@ impl<P: Platform> Reconciler<P> {
 
         let open: &[MemberName] = if self.awaits_authentication { &[] } else { &open };
         self.platform.serve(open, &closed).await
-    }
-
-    fn is_authentication_pending(&self, world: &World) -> bool {
-        let is_required = world.desired.auth == Some(true) && world.missing_role.is_none();
-        if !is_required {
-            return false;
-        }
-
-        match &world.auth {
-            Some(store) => !store.enabled,
-            // Without credentials, the operator cannot enable authentication. A failed read proves nothing.
-            None => self.clients.user().is_none() || self.awaits_authentication,
-        }
     }
 
     /// Keeps the voters in `status` in service while no member list is confirmed.

@@ -1,8 +1,6 @@
 //! Decides when `spec.tls.client.serverOnly` takes effect.
 
-use quorate_plan::{ClusterId, ProblemKind, World, auth::ADMIN, passwords, security, server_only};
-
-use super::observe::{Clients, preferred_client};
+use quorate_plan::{ClusterId, World, lockout, server_only};
 
 /// Defers `serverOnly` until it is safe.
 #[derive(Default)]
@@ -13,35 +11,15 @@ pub(super) struct ServerOnlyGate {
 }
 
 impl ServerOnlyGate {
-    /// Removes `serverOnly` from the desired state unless the etcd version is safe, authentication is enabled and the
-    /// admin password works. Otherwise the first updated member would admit everyone, or lock out the operator.
-    pub(crate) async fn apply(
-        &mut self,
-        world: &mut World,
-        clients: &Clients,
-        replaced_exposed_members: bool,
-    ) {
+    /// Removes `serverOnly` from the desired state unless the etcd version is safe and passwords work.
+    pub(crate) fn apply(&mut self, world: &mut World, replaced_exposed_members: bool) {
         if !world.desired.server_only {
             self.exposed = None;
             return;
         }
 
         self.restrict_by_version(world, replaced_exposed_members);
-        if !world.desired.server_only || security::has_begun_server_only(world) {
-            return;
-        }
-
-        let is_ready = world.auth.as_deref().is_some_and(passwords::admin_is_ready);
-        if is_ready && let Some(client) = preferred_client(clients, world, None) {
-            if Box::pin(client.can_log_in()).await {
-                return;
-            }
-
-            let reason =
-                format!("spec.tls.client.serverOnly: cannot log in as {ADMIN} with the stored password");
-            world.desired.report(ProblemKind::NotApplied, [reason]);
-        }
-        world.desired.server_only = false;
+        lockout::defer_server_only(world);
     }
 
     /// Applies [`server_only::restrict`], unless the cluster is exposed already or was restored from an exposed one.

@@ -91,14 +91,18 @@ impl Situation {
             ));
         }
 
-        if let Some(condition) = self.status.get(ConditionType::CertificatesReady)
-            && matches!(
-                condition.reason(),
-                Some(Reason::AuthorityLost | Reason::NotUsable | Reason::Untrusted)
-            )
-        {
-            warnings
-                .push(format!("the affected CA is not rotated until this is fixed: {}", condition.message));
+        if let Some(condition) = self.status.get(ConditionType::CertificatesReady) {
+            match condition.reason() {
+                Some(Reason::NotUsable | Reason::Untrusted) => warnings.push(format!(
+                    "the affected CA is not rotated until this is fixed: {}",
+                    condition.message
+                )),
+                Some(Reason::AuthorityLost) => {
+                    warnings
+                        .push("a lost CA is replaced only if every member still has its certificate".into());
+                }
+                _ => {}
+            }
         }
 
         Ok(warnings)

@@ -24,17 +24,20 @@ impl ClusterCertificates<'_> {
         })
     }
 
-    /// Generates an additional CA, and creates the Secret if necessary.
+    /// Generates an additional CA, and creates the Secret if necessary. The CAs that are lost stay trusted.
     pub(crate) async fn add_authority(&self, side: Side) -> Result<(), KubernetesError> {
         let (name, existing) = self.authority_secret(side).await?;
-        let authorities = existing
-            .as_ref()
-            .map(|secret| CaSet::from_entries(&secret.held))
-            .unwrap_or_default();
+        let mut stored = existing.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
+
+        let recovered = self.lost_certificates(side, &CaSet::from_entries(&stored)).await?;
+        stored.extend(recovered.clone());
 
         let cluster = self.cluster.name_any();
-        let entries = create_authority(&authorities, &cluster, side, &Policy::kubernetes(), Timestamp::now())
-            .map_err(LeafError::from)?;
+        let authorities = CaSet::from_entries(&stored);
+        let mut entries =
+            create_authority(&authorities, &cluster, side, &Policy::kubernetes(), Timestamp::now())
+                .map_err(LeafError::from)?;
+        entries.extend(recovered.into_iter().map(|(name, pem)| (name, Some(pem))));
 
         let create = |data| render::authority_secret(self.cluster, name.clone(), data);
         match self.write(existing.as_ref(), entries, create).await {

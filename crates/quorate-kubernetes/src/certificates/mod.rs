@@ -50,12 +50,14 @@ use quorate_pki::{Entries, Password};
 use quorate_plan::{
     Desired, Policy, Side, Sides,
     certificates::{CaChange, Certificates, Source},
+    gateway,
 };
 
 use super::{
     cache::{cached::MemberView, store::Key},
     error::{KubernetesError, unworkable},
     labels,
+    platform::formed::formed,
     render::{self, SecretData},
 };
 
@@ -152,9 +154,10 @@ impl ClusterCertificates<'_> {
         let existing = self.secret(&name).await?;
 
         // A status condition reports both cases, and the members keep running.
+        let needs_new_bundle = existing.is_some() && source.authorities.is_replacing_lost_issuer();
         let has_no_certificate = source.authorities.issuer().is_none() && source.clients.is_none();
         let is_foreign = existing.as_ref().is_some_and(|secret| !is_owned(secret, &self.uid()));
-        if has_no_certificate || is_foreign {
+        if (has_no_certificate && !needs_new_bundle) || is_foreign {
             return Ok(());
         }
 
@@ -247,10 +250,16 @@ impl ClusterCertificates<'_> {
         let source = self.source(side).await;
         let mut certificates = source.authorities.observed();
         certificates.defect.clone_from(&source.warning);
+        certificates.member_names.clone_from(&source.member_names);
         observed.ca_changes.get_mut(side).clone_from(&source.change);
 
+        let is_new_cluster = members.is_empty() && formed(self.cluster).is_none();
+        if is_new_cluster && let Some(name) = source.shared_name() {
+            certificates.problem = certificates.problem.or(gateway::refusal_of_shared_name(desired, &name));
+        }
+
         let is_switch_pending = source.change.as_ref().is_some_and(|change| !change.is_switched);
-        let mut stored_identity = None;
+        let mut member_identity = None;
         for member in listening {
             // A problem would block the switch to another source, which may be the fix.
             if !is_switch_pending && let Some(cause) = self.rejection(member, side) {
@@ -271,16 +280,17 @@ impl ClusterCertificates<'_> {
             }
             certificates.leaf_certificates.extend(leaf);
 
-            if side == Side::Peer && stored_identity.is_none() {
-                stored_identity = EntryNames::for_member(side).read(&data);
-            }
+            member_identity = member_identity.or_else(|| EntryNames::for_member(side).read(&data));
         }
 
-        if side == Side::Client {
-            stored_identity = self.observe_client_secret(&source, &mut certificates).await;
-        }
-
-        *observed.operator_identities.get_mut(side) = source.operator_identity(stored_identity);
+        let is_ca_lost = !source.is_external && source.authorities.issuer().is_none();
+        *observed.operator_identities.get_mut(side) = match side {
+            Side::Peer => source.operator_identity(member_identity),
+            Side::Client => match self.observe_client_secret(&source, &mut certificates).await {
+                None if is_ca_lost => member_identity.map(OperatorIdentity::Borrowed).unwrap_or_default(),
+                stored => source.operator_identity(stored),
+            },
+        };
         *observed.certificates.get_mut(side) = certificates;
     }
 

@@ -30,6 +30,14 @@ pub(super) struct CertificateSource {
     pub(super) is_external: bool,
     /// A warning about features that do not work with the members' certificate.
     pub(super) warning: Option<String>,
+    /// See [`Certificates::member_names`](quorate_plan::certificates::Certificates::member_names).
+    pub(super) member_names: BTreeSet<String>,
+}
+
+/// Returns the common name of a certificate, if it has one.
+pub(super) fn common_name(issued: &Issued) -> Option<String> {
+    let name = Certificate::read(&issued.certificate).ok()?.common_name;
+    (!name.is_empty()).then_some(name)
 }
 
 impl CertificateSource {
@@ -54,15 +62,18 @@ impl CertificateSource {
     /// may still trust an imported CA, which can issue the latter name to anyone.
     pub(super) fn administrators(&self, was_migrated: bool) -> Vec<String> {
         match &self.clients {
-            Some((_, issued)) => {
-                let name = Certificate::read(&issued.certificate).ok().map(|facts| facts.common_name);
-                Vec::from_iter(name.filter(|name| !name.is_empty()))
-            }
+            Some((_, issued)) => Vec::from_iter(common_name(issued)),
             None if self.authorities.issuer().is_none() => Vec::new(),
             None if self.is_external => vec![CLIENT.into()],
             None if was_migrated => vec![OPERATOR.into()],
             None => vec![OPERATOR.into(), CLIENT.into()],
         }
+    }
+
+    /// Returns the common name of the operator's certificate, if the members' certificate has it too.
+    pub(super) fn shared_name(&self) -> Option<String> {
+        let (_, issued) = self.clients.as_ref()?;
+        common_name(issued).filter(|name| self.member_names.contains(name))
     }
 
     /// Returns the identity with which the operator connects to members. Falls back to the stored identity,

@@ -17,7 +17,11 @@ use super::{
     source::{CertificateSource, MemberTrust},
     transition::{Candidate, Cas, SourceRecord},
 };
-use crate::{error::KubernetesError, labels, render};
+use crate::{
+    error::KubernetesError,
+    labels,
+    render::{self, SecretData},
+};
 
 /// One side's sources of certificates.
 struct Resolved {
@@ -189,7 +193,18 @@ impl ClusterCertificates<'_> {
             record.observe_reissue(change.as_mut(), &issuers, now);
         }
 
-        let source = CertificateSource { authorities, warning, change: change.map(Box::new), ..source };
+        let next = match &requested {
+            Requested::External(candidate) => Some(candidate),
+            Requested::Managed(_) | Requested::NewManagedCa | Requested::Unusable => None,
+        };
+        let member_names = current
+            .iter()
+            .chain(next)
+            .filter_map(|source| source.member_name.clone())
+            .collect();
+
+        let change = change.map(Box::new);
+        let source = CertificateSource { authorities, warning, change, member_names, ..source };
         Ok(Resolved { record, current, requested, source })
     }
 
@@ -335,6 +350,21 @@ impl ClusterCertificates<'_> {
 
     fn member_trust(&self, side: Side) -> MemberTrust {
         MemberTrust::from_members(&self.members(), side)
+    }
+
+    /// Returns the entries for the managed CAs that are lost, and that the members still trust.
+    pub(super) async fn lost_certificates(
+        &self,
+        side: Side,
+        managed: &CaSet,
+    ) -> Result<SecretData, KubernetesError> {
+        // The members of an external source trust its CAs, which the record keeps.
+        if self.stored_record(side).await?.is_some() {
+            return Ok(SecretData::new());
+        }
+
+        let trusted = self.members_cas(side, &self.member_trust(side), managed).await?;
+        Ok(managed.recovered_from(trusted.values().map(String::as_str)))
     }
 
     /// Returns the CAs that all members trust, from the managed CAs and the members' Secrets.

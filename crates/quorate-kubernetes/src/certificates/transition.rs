@@ -13,7 +13,7 @@ use quorate_pki::{CaSet, Certificate, ExternalCertificate};
 use quorate_plan::{OPERATOR, Side, auth::CLIENT, certificates::CaChange, transport::CaId};
 use serde::{Deserialize, Serialize};
 
-use super::source::CertificateSource;
+use super::source::{CertificateSource, common_name};
 use crate::render::SecretData;
 
 /// CA certificates in PEM.
@@ -57,6 +57,8 @@ pub(super) struct Candidate {
     client_issuer: CaId,
     /// The operator's etcd user. Empty for peer certificates.
     pub operator: String,
+    /// The common name of the certificate that the members share, if it has one.
+    pub member_name: Option<String>,
     issues_user_certificates: bool,
 }
 
@@ -69,13 +71,14 @@ impl Candidate {
     /// Returns `None` if a certificate is not valid at the time `now`.
     pub(crate) fn external(side: Side, files: &ExternalFiles, now: Timestamp) -> Option<Self> {
         let CertificateSource { authorities, members, clients, .. } = files.source(now);
+        let member_name = members.as_ref().and_then(|(_, issued)| common_name(issued));
         let issuer = match members {
             Some((facts, _)) => facts.issuer,
             None => authorities.issuer()?.id().clone(),
         };
 
         let mut candidate =
-            Self { files: Some(files.clone()), ..Self::new(side, &authorities, issuer, CLIENT) };
+            Self { files: Some(files.clone()), member_name, ..Self::new(side, &authorities, issuer, CLIENT) };
         if files.clients.is_some() {
             let (facts, issued) = clients?;
             candidate.client_issuer = facts.issuer;
@@ -100,6 +103,7 @@ impl Candidate {
             client_issuer: issuer.clone(),
             issuer,
             operator: operator.to_owned(),
+            member_name: None,
             issues_user_certificates: side == Side::Client && authorities.issuer().is_some(),
         }
     }

@@ -3,6 +3,7 @@
 use super::{reservation, roll, template};
 use crate::{
     decision::Decision,
+    lockout,
     step::Step,
     view::{ListedMember, View},
     world::{Change, Contents, Member, TrialError, World},
@@ -15,6 +16,10 @@ pub(crate) fn to_restart(view: &View<'_>, entry: &ListedMember<'_>) -> Option<St
         && let Some(risk) = voters(view).find_map(data_risk)
     {
         return Some(risk);
+    }
+
+    if lockout::defers_update(view.world, member) && is_planned_update(view, entry, member) {
+        return Some("authentication is not enabled yet".into());
     }
 
     members_to_try(view, entry, member).find_map(|member| failed_restart(view.world, member))
@@ -104,12 +109,15 @@ fn members_to_try<'a>(
     let world = view.world;
     let mut members = vec![member];
 
-    let is_planned_update = !is_repair(view, entry, member) && template::next(world, member).is_some();
-    if is_planned_update {
+    if is_planned_update(view, entry, member) {
         members.extend(voters(view).filter(|other| other.name != member.name && awaits_update(world, other)));
     }
 
     members.into_iter()
+}
+
+fn is_planned_update(view: &View<'_>, entry: &ListedMember<'_>, member: &Member) -> bool {
+    !is_repair(view, entry, member) && template::next(view.world, member).is_some()
 }
 
 fn awaits_update(world: &World, member: &Member) -> bool {

@@ -1,15 +1,11 @@
-//! Reconciles etcd users and roles, and enables or disables authentication.
-//!
-//! etcd authorizes a watch only when it is created, so members are restarted after a user loses read access.
-//! The pending restart is recorded in etcd as an empty role: [`REVOKING`] is created before the first such
-//! change, and [`REVOKED`], with a timestamp, after the last.
+//! Reconciles etcd users and roles, enables or disables authentication, and restarts the members after a [revocation].
 
 use jiff::Timestamp;
 
 use crate::{
     auth::{
-        ADMIN, AccessLevel, AuthChange, AuthStore, CLIENT, Permission, REVOKED, ROLE_PREFIX, ROOT, UserState,
-        Users, password_marks, role_of,
+        ADMIN, AuthChange, AuthStore, CLIENT, Permission, ROLE_PREFIX, ROOT, UserState, Users,
+        password_marks, role_of,
     },
     certificates::Source,
     changes::{
@@ -18,16 +14,14 @@ use crate::{
     },
     creations,
     decision::{Decision, Operation, OperationKind, WaitingOn},
-    passwords,
+    gateway, lockout, passwords,
     probe_errors::OPERATOR,
+    revocation,
     step::Step,
     view::{ListedMember, View},
     world::{Member, Process, World},
 };
 
-/// The role that marks a revocation in progress. It cannot collide with a user's role, because no user name
-/// starts with a colon.
-const REVOKING: &str = "quorate::revoking";
 /// The maximum number of changes in one reconcile pass.
 const MAX_BATCH_COST: usize = 200;
 /// How many changes setting a password counts as. etcd takes about 100 ms to hash it.
@@ -69,7 +63,7 @@ fn has_excess_access(store: &AuthStore, users: &Users) -> bool {
 pub(crate) fn close_watches(view: &View<'_>) -> Option<Decision> {
     let store = view.world.auth.as_deref()?;
     // Ignore timestamps in the future, which no restart could satisfy.
-    let (revoked_at, role) = store.revocations().filter(|(at, _)| *at <= view.now).max()?;
+    let (revoked_at, role) = revocation::pending(store).filter(|(at, _)| *at <= view.now).max()?;
 
     let next = if store.enabled {
         next_to_restart(view, revoked_at)
@@ -78,7 +72,7 @@ pub(crate) fn close_watches(view: &View<'_>) -> Option<Decision> {
     };
     let Some((entry, member)) = next else {
         let changes = vec![AuthChange::RoleDelete(role.clone())];
-        return Some(act(changes, "all watches of users who lost access are closed"));
+        return Some(act(changes, "all watches of clients that lost access are closed"));
     };
 
     if let Some(reason) = lagging(view) {
@@ -86,7 +80,7 @@ pub(crate) fn close_watches(view: &View<'_>) -> Option<Decision> {
         return Some(Decision::wait(WaitingOn::CatchUp, operation, reason));
     }
 
-    let reason = format!("restarting {} to close the watches of a user who lost access", member.name);
+    let reason = format!("restarting {} to close the watches of clients that lost access", member.name);
     Some(departure::decide(view, entry, Purpose::Change, &reason))
 }
 
@@ -129,6 +123,11 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
         return vec![AuthChange::Switch(false)];
     }
 
+    let changes = changes_of_access(world, store);
+    [revocation::marks(world, store, &changes, now), changes].concat()
+}
+
+fn changes_of_access(world: &World, store: &AuthStore) -> Vec<AuthChange> {
     let mut changes = Vec::new();
     if let Some(role) = &store.password_role {
         changes.extend(add_role(store, role));
@@ -148,11 +147,11 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
     }
 
     let users = passwords::feasible(world, store, users);
-    changes.extend(revocation_marks(store, &users, now));
     changes.extend(delete_surplus_users(store, &users));
     changes.extend(update_pending_users(store, &users));
 
-    if !store.enabled && world.desired.auth == Some(true) {
+    if !store.enabled && world.desired.auth == Some(true) && lockout::can_enable_authentication(world, store)
+    {
         changes.push(AuthChange::Switch(true));
     }
 
@@ -177,7 +176,7 @@ fn update_pending_users(store: &AuthStore, users: &Users) -> Vec<AuthChange> {
         .filter(|(user, desired)| store.state(user, desired) == UserState::Pending);
     let (marked, unmarked): (Vec<_>, Vec<_>) = pending.partition(|(user, desired)| {
         let needs_mark = !password_marks(desired).is_empty();
-        let has_mark = !password_marks(granted(store, &role_of(user))).is_empty();
+        let has_mark = !password_marks(store.granted(&role_of(user))).is_empty();
         needs_mark || has_mark
     });
 
@@ -203,24 +202,6 @@ fn update_pending_users(store: &AuthStore, users: &Users) -> Vec<AuthChange> {
     changes
 }
 
-/// Returns the changes that record pending restarts. An existing timestamp is deleted before more access is
-/// revoked, so a timestamp is always later than the last revocation.
-fn revocation_marks(store: &AuthStore, users: &Users, now: Timestamp) -> Vec<AuthChange> {
-    let mut changes = Vec::new();
-    if store.enabled && revokes_read_access(store, users) {
-        changes.extend(add_role(store, REVOKING));
-        changes.extend(store.revocations().map(|(_, role)| AuthChange::RoleDelete(role.clone())));
-    } else if store.roles.contains_key(REVOKING) {
-        let has_timestamp = store.revocations().next().is_some();
-        if !has_timestamp {
-            changes.push(AuthChange::RoleAdd(format!("{REVOKED}{now:.3}")));
-        }
-        changes.push(AuthChange::RoleDelete(REVOKING.into()));
-    }
-
-    changes
-}
-
 /// Returns the changes that create the users with the `root` role, so that nothing breaks when authentication
 /// is enabled, or when the client certificates get other names.
 fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
@@ -233,6 +214,11 @@ fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
     for user in names {
         changes.extend(add_user(store, user));
         changes.extend(grant_role(store, user, ROOT.into()));
+    }
+
+    // This makes the user a managed one, which is deleted once the operator has another name.
+    if gateway::exposes_operator(world, store) {
+        changes.extend(add_role(store, &role_of(&store.operator)));
     }
 
     if store.password_role.is_some() && may_recreate_admin(store, world) {
@@ -255,7 +241,9 @@ fn may_recreate_admin(store: &AuthStore, world: &World) -> bool {
     }
 
     // A cluster that needed no password can have an admin user whose password is lost, for example from a backup.
-    let uses_certificate = store.operator != ADMIN && !passwords::has_server_only_member(world);
+    let uses_certificate = store.operator != ADMIN
+        && store.is_root(&store.operator)
+        && !passwords::has_server_only_member(world);
     uses_certificate && world.rejected_logins.contains(ADMIN)
 }
 
@@ -287,6 +275,7 @@ fn certificate_administrators<'a>(store: &'a AuthStore, world: &'a World) -> Vec
         names.push(CLIENT);
     }
     names.dedup();
+    names.retain(|name| !gateway::is_member_name(world, name));
 
     let mut administrators = Vec::new();
     for user in names {
@@ -349,7 +338,7 @@ fn with_password(store: &AuthStore, user: &str, role: String) -> Vec<AuthChange>
 fn with_password_mark(store: &AuthStore, user: &str, desired: &[Permission]) -> Vec<AuthChange> {
     let own_role = role_of(user);
     let exists = store.users.contains_key(user);
-    let is_current = exists && password_marks(granted(store, &own_role)) == password_marks(desired);
+    let is_current = exists && password_marks(store.granted(&own_role)) == password_marks(desired);
 
     let mut changes = Vec::new();
     if exists && !is_current {
@@ -367,17 +356,13 @@ fn with_password_mark(store: &AuthStore, user: &str, desired: &[Permission]) -> 
     }
 
     for role in store.password_role.iter().cloned().chain([own_role]) {
-        let keeps_role = is_current && has_role(store, user, &role);
+        let keeps_role = is_current && store.has_role(user, &role);
         if !keeps_role {
             changes.push(AuthChange::UserGrant(user.into(), role));
         }
     }
 
     changes
-}
-
-fn granted<'s>(store: &'s AuthStore, role: &str) -> &'s [Permission] {
-    store.roles.get(role).map(Vec::as_slice).unwrap_or_default()
 }
 
 fn desired_permissions<'u>(users: &'u Users, user: &str) -> &'u [Permission] {
@@ -394,20 +379,10 @@ fn managed_users(store: &AuthStore) -> impl Iterator<Item = (&str, &Vec<Permissi
         .filter(move |(user, _)| !user.starts_with(':') && !administrators.contains(user))
 }
 
-fn revokes_read_access(store: &AuthStore, users: &Users) -> bool {
-    managed_users(store).any(|(user, granted)| {
-        let desired = desired_permissions(users, user);
-        granted
-            .iter()
-            .filter(|permission| permission.may != AccessLevel::Write && !permission.is_password_mark())
-            .any(|permission| !desired.iter().any(|new| new.reads(permission)))
-    })
-}
-
 /// Returns the changes that give a role the desired permissions. Grants come before revocations, so a user
 /// whose access grows never loses it in between.
 fn update_role(store: &AuthStore, role: &str, desired: &[Permission]) -> Vec<AuthChange> {
-    let granted = granted(store, role);
+    let granted = store.granted(role);
     let missing: Vec<_> = desired.iter().filter(|permission| !granted.contains(permission)).collect();
     let surplus = granted.iter().filter(|permission| {
         !desired.contains(permission) && !missing.iter().any(|new| new.has_range_of(permission))
@@ -441,13 +416,9 @@ fn add_user(store: &AuthStore, user: &str) -> Option<AuthChange> {
 }
 
 fn grant_role(store: &AuthStore, user: &str, role: String) -> Option<AuthChange> {
-    if has_role(store, user, &role) {
+    if store.has_role(user, &role) {
         return None;
     }
 
     Some(AuthChange::UserGrant(user.into(), role))
-}
-
-fn has_role(store: &AuthStore, user: &str, role: &str) -> bool {
-    store.users.get(user).is_some_and(|roles| roles.iter().any(|name| name == role))
 }

@@ -6,22 +6,24 @@
 //! 2. `Reissue`: there are two CAs and the newer one issues. Certificates are reissued.
 //! 3. `Drop`: there is one CA. Members are updated to stop trusting the old CA.
 //!
-//! Members are updated by the ordinary rolling update.
+//! Members are updated by the ordinary rolling update. A CA whose key is lost is replaced in the same steps, on request. Nothing is
+//! issued during the first step then, and the members keep the certificates that they have.
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 
 use crate::{
-    auth::{AuthChange, CLIENT, ROOT, role_of},
+    auth::{AuthChange, CLIENT, role_of},
     certificates::{Ca, CaChange, Certificates, Source, awaited, renewal},
     changes::{first_certificates, template},
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
+    gateway, lockout,
     step::Step,
     transport::{Listen, Side},
-    trust::obstacle,
+    trust::{self, obstacle},
     view::View,
-    world::{Member, World, waited},
+    world::{Member, World, elapsed, waited},
 };
 
 /// Creates the CAs that the initial members need, or waits until their certificates are available.
@@ -53,15 +55,28 @@ fn decide_side(view: &View<'_>, side: Side) -> Option<Decision> {
         let reason = format!("creating the {side} CA");
         return Some(step(Step::AddAuthority { side }, reason));
     }
+    if trust::is_replaceable(view.world, side) && is_replacement_requested(view.world, side, view.now) {
+        let reason = format!("replacing the lost {side} CA: a rotation was requested");
+        return Some(step(Step::AddAuthority { side }, reason));
+    }
     if obstacle(view.world, side).is_some() {
         return None;
     }
 
     match change(view.world, side) {
         Some(change) if change.is_switched => retire(view, side, &change),
-        Some(change) => Some(switch(view, side, &change)),
+        Some(change) => switch(view, side, &change),
         None => begin_rotation(view.world, side, view.now),
     }
+}
+
+/// Returns whether there is a rotation request that no CA has answered. If all CAs are lost, the certificates show whether one had.
+fn is_replacement_requested(world: &World, side: Side, now: Timestamp) -> bool {
+    let Certificates { authorities, leaf_certificates, .. } = world.certificates.get(side);
+    let is_older = |since| is_requested_after(world, since, now);
+
+    authorities.iter().all(|ca| is_older(ca.since))
+        && leaf_certificates.iter().any(|leaf| is_older(leaf.since))
 }
 
 /// Adds a new CA if the managed CA of `side` is due for rotation.
@@ -108,7 +123,7 @@ fn change(world: &World, side: Side) -> Option<CaChange> {
 }
 
 /// Lets the new CA issue certificates, once members and clients accept them.
-fn switch(view: &View<'_>, side: Side, change: &CaChange) -> Decision {
+fn switch(view: &View<'_>, side: Side, change: &CaChange) -> Option<Decision> {
     let world = view.world;
     let certificates = world.certificates.get(side);
     let id = &change.issuer;
@@ -117,30 +132,72 @@ fn switch(view: &View<'_>, side: Side, change: &CaChange) -> Decision {
         tls_members(view, side).find(|member| !trusts_all(world, member, side, certificates))
     {
         let message = format!("waiting for {} to trust the new {side} CA {id}", member.name);
-        return waiting(message, RECHECK_INTERVAL);
+        return Some(waiting(message, RECHECK_INTERVAL));
     }
 
     if let Some(user) = &change.operator
-        && !can_administer(world, user)
+        && !lockout::can_administer_as(world, user)
     {
-        let message = format!(
-            "waiting for the etcd user {user:?}, the common name of the operator's new certificate, to get the root role"
-        );
-        return waiting(message, RECHECK_INTERVAL);
+        return Some(waiting(describe_missing_role(world, user), RECHECK_INTERVAL));
+    }
+    if postponed_until(world, side, view.now).is_some() {
+        return None;
     }
 
     let since = step_start(change, certificates);
     let window = trust_window(world, certificates, since);
     let message = format!("waiting for clients to load the new {side} CA {id}");
     if let Some(wait) = wait_for_window(since, window, view.now, message) {
-        return wait;
+        return Some(wait);
     }
 
     let reason = format!("switching to the new {side} CA {id}, which every member trusts");
-    match world.failed_switch.get(side) {
+    Some(match world.failed_switch.get(side) {
         Some(error) => waiting(format!("{reason}; {error}"), RECHECK_INTERVAL),
         None => step(Step::UseAuthority { side, id: id.clone() }, reason),
+    })
+}
+
+fn describe_missing_role(world: &World, user: &str) -> String {
+    if gateway::is_member_name(world, user) {
+        let remedy = gateway::OWN_CERTIFICATE;
+        return format!(
+            "the operator's new certificate has the members' common name {user:?}, which gets no role; {remedy}"
+        );
     }
+
+    format!(
+        "waiting for the etcd user {user:?}, the common name of the operator's new certificate, to get the root role"
+    )
+}
+
+/// Returns until when the current step of a rotation waits, if nobody has asked for that rotation. Clients with copied files get
+/// time to notice it, and this wait is no operation, so the cluster stays ready.
+fn postponed_until(world: &World, side: Side, now: Timestamp) -> Option<Timestamp> {
+    let desired = &world.desired;
+    let is_managed = desired.tls.client == Source::Managed && desired.ca_changes.client.is_none();
+    if side != Side::Client || !is_managed || desired.rotation_window.is_some() {
+        return None;
+    }
+
+    let certificates = &world.certificates.client;
+    let [old, new] = certificates.authorities.as_slice() else {
+        return None;
+    };
+    let is_due_to_age = new.since.as_second() >= renewal(old.since, old.until).as_second();
+    if !is_due_to_age || is_requested_after(world, old.since, now) {
+        return None;
+    }
+
+    // The oldest certificate counts, so that a new member does not restart the wait.
+    let since = if *certificates.issuer.as_ref()? == old.id {
+        new.since
+    } else {
+        let reissued = certificates.leaf_certificates.iter().filter(|leaf| leaf.issuer == new.id);
+        reissued.map(|leaf| leaf.since).min()?
+    };
+    let notice = world.policy.rotation_notice.min(elapsed(since, old.until) / 2);
+    since.checked_add(notice).ok().filter(|due| since <= now && now < *due)
 }
 
 /// Returns how long clients get to load a new CA. A long window must not outlast the certificates that are being
@@ -169,6 +226,10 @@ fn retire(view: &View<'_>, side: Side, change: &CaChange) -> Option<Decision> {
         return Some(waiting(message, RECHECK_INTERVAL));
     }
 
+    if postponed_until(view.world, side, view.now).is_some() {
+        return None;
+    }
+
     let message = format!("waiting for members and clients to load their new {side} certificates");
     let since = step_start(change, certificates);
     if let Some(wait) = wait_for_window(since, view.world.rotation_window(), view.now, message) {
@@ -195,16 +256,6 @@ fn step_start(change: &CaChange, certificates: &Certificates) -> Timestamp {
         .or_else(|| certificates.leaf_certificates.iter().map(|leaf| leaf.since).max())
         .or_else(|| Some(certificates.authorities.last()?.since))
         .unwrap_or_default()
-}
-
-/// Returns whether the operator is known to keep its permissions as the etcd user `user`.
-fn can_administer(world: &World, user: &str) -> bool {
-    let Some(store) = &world.auth else {
-        return false;
-    };
-
-    let is_root = store.users.get(user).is_some_and(|roles| roles.iter().any(|role| role == ROOT));
-    !store.enabled || is_root
 }
 
 /// Returns the steps that delete the administrator `client` that Quorate created. The user's CA may issue that name to
@@ -246,17 +297,22 @@ fn rotation_reason(world: &World, newest: &Ca, now: Timestamp) -> Option<String>
 
 /// Returns whether there is a rotation request that the newest CA does not satisfy.
 fn has_open_request(world: &World, newest: &Ca, now: Timestamp) -> bool {
-    let Some(requested_at) = world.desired.rotate else {
-        return false;
-    };
-    // A request dated in the future could never be satisfied.
-    if requested_at > now {
-        return false;
-    }
-
-    // Certificates have a resolution of one second, so a CA created in the same second satisfies the request.
     // A CA dated in the future satisfies no request.
-    newest.since.as_second() < requested_at.as_second() || newest.since > now
+    let since = if newest.since > now {
+        Timestamp::MIN
+    } else {
+        newest.since
+    };
+    is_requested_after(world, since, now)
+}
+
+/// Returns whether a rotation was requested after a certificate was created. Certificates have a resolution of one second, so one
+/// from the same second satisfies the request. A request dated in the future could never be satisfied, and is ignored.
+fn is_requested_after(world: &World, created: Timestamp, now: Timestamp) -> bool {
+    world
+        .desired
+        .rotate
+        .is_some_and(|requested_at| requested_at <= now && created.as_second() < requested_at.as_second())
 }
 
 /// Returns a holder whose certificate is missing or comes from an old CA.
@@ -307,7 +363,10 @@ pub(crate) fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
             let ready = tls_members(view, side)
                 .filter(|member| trusts_all(view.world, member, side, certificates))
                 .count();
-            let message = format!("{ready} of {members} members trust the new {side} CA {issuer}");
+            let message = format!(
+                "{ready} of {members} members trust the new {side} CA {issuer}{}",
+                describe_deadline(view, side, "ca.crt")
+            );
             return Some(Rotation { step: "Trust", message });
         }
 
@@ -317,7 +376,10 @@ pub(crate) fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
             .iter()
             .filter(|leaf| !retiring.contains(&leaf.issuer))
             .count();
-        let message = format!("{reissued} of {total} {side} certificates are issued by the new CA {issuer}");
+        let message = format!(
+            "{reissued} of {total} {side} certificates are issued by the new CA {issuer}{}",
+            describe_deadline(view, side, "certificates")
+        );
         return Some(Rotation { step: "Reissue", message });
     }
 
@@ -347,6 +409,13 @@ pub(crate) fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
         view.healthy().count()
     );
     Some(Rotation { step: "Pending", message })
+}
+
+fn describe_deadline(view: &View<'_>, side: Side, files: &str) -> String {
+    match postponed_until(view.world, side, view.now) {
+        Some(due) => format!(", and clients must load their new {files} before {due:.0}"),
+        None => String::new(),
+    }
 }
 
 fn wait_for_window(since: Timestamp, window: Duration, now: Timestamp, message: String) -> Option<Decision> {

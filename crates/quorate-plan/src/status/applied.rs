@@ -4,7 +4,7 @@ use super::{ConditionType::SpecApplied, Reason, fact::Fact};
 use crate::{
     Blocker, Decision, Member, OperationKind, ProblemKind, Side, World,
     changes::{in_place, outgoing, roll, stall, template, upgrade},
-    configuration,
+    configuration, lockout,
     rules::{adopt, peer_urls},
     trust::{self, Obstacle},
     version::EtcdVersion,
@@ -53,6 +53,7 @@ pub(super) fn spec_applied(view: &View<'_>) -> Fact {
         .into_iter()
         .chain(world.members.iter().filter_map(version_mismatch))
         .chain(outgoing::refusal(world))
+        .chain(held_listeners(world))
         .chain(world.desired.not_applied().map(str::to_owned))
         .collect();
     if !not_applied.is_empty() {
@@ -86,6 +87,13 @@ pub(super) fn spec_applied(view: &View<'_>) -> Fact {
     }
 
     Fact::new(SpecApplied, true, Reason::Applied, applied_message(world))
+}
+
+fn held_listeners(world: &World) -> Option<String> {
+    let obstacle = lockout::obstacle_to_plaintext(world)?;
+    Some(format!(
+        "spec.tls.client is applied once passwords work, because authentication is enabled: {obstacle}"
+    ))
 }
 
 fn applied_message(world: &World) -> String {

@@ -9,7 +9,7 @@ use crate::{
     auth::{
         ADMIN, AuthStore, MAX_PASSWORD_BYTES, NOT_ENFORCED, Permission, UserState, Users, password_marks,
     },
-    passwords,
+    gateway, passwords, revocation,
     rules::auth,
 };
 
@@ -63,8 +63,8 @@ fn problem(world: &World, store: &AuthStore, users: &Users, now: Timestamp) -> O
     if world.desired.server_only && !passwords::has_server_only_member(world) {
         return Some((Reason::Changing, "the members still require client certificates".into()));
     }
-    if store.revocations().next().is_some() {
-        let message = "a user lost access and may keep open watches until every member has restarted";
+    if revocation::pending(store).next().is_some() {
+        let message = "clients that lost access may keep open watches until every member has restarted";
         return Some((Reason::EndingWatches, message.into()));
     }
 
@@ -73,8 +73,7 @@ fn problem(world: &World, store: &AuthStore, users: &Users, now: Timestamp) -> O
         return Some((Reason::NameTaken, message));
     }
 
-    let has_password_user = users.values().any(|desired| !password_marks(desired).is_empty());
-    if has_password_user && let Some(hazard) = passwords::gateway_hazard(world, store) {
+    if let Some(hazard) = gateway_hazard(world, store, users) {
         return Some((Reason::UnsafeGateway, hazard));
     }
 
@@ -89,11 +88,34 @@ fn problem(world: &World, store: &AuthStore, users: &Users, now: Timestamp) -> O
         return Some((Reason::Changing, message.into()));
     }
 
+    if !store.enabled && world.desired.auth == Some(true) {
+        return Some((
+            Reason::Changing,
+            "authentication is enabled once the operator has a certificate of its own".into(),
+        ));
+    }
+
     if !users.is_empty() && !store.may_issue_credentials(world.desired.auth) {
         return Some((Reason::NotEnforced, NOT_ENFORCED.into()));
     }
 
     None
+}
+
+fn gateway_hazard(world: &World, store: &AuthStore, users: &Users) -> Option<String> {
+    if let Some(names) = names(users, |user, _| gateway::is_exposed(world, user)) {
+        return Some(format!(
+            "these users are not created, because a member's certificate has their name: {names}"
+        ));
+    }
+
+    if users.values().any(|desired| !password_marks(desired).is_empty()) {
+        passwords::gateway_hazard(world, store)
+    } else if store.enabled || world.desired.auth == Some(true) {
+        gateway::hazard(world, store)
+    } else {
+        None
+    }
 }
 
 fn rejected_logins(world: &World) -> String {

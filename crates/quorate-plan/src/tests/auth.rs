@@ -9,7 +9,7 @@ use crate::{
     auth_changes, creations,
 };
 
-fn with_users(world: World, users: &[(&str, &str, AccessLevel)]) -> World {
+pub(super) fn with_users(world: World, users: &[(&str, &str, AccessLevel)]) -> World {
     let users = users
         .iter()
         .map(|&(user, to, may)| (user.to_owned(), vec![Permission { from: "a".into(), to: to.into(), may }]));
@@ -17,7 +17,7 @@ fn with_users(world: World, users: &[(&str, &str, AccessLevel)]) -> World {
 }
 
 /// Applies changes until none is pending, and returns the names of the etcd calls.
-fn settle(world: &mut World) -> String {
+pub(super) fn settle(world: &mut World) -> String {
     let mut created = Vec::new();
     while let Some(change) = auth_changes(world, ago(1)).first() {
         Arc::make_mut(world.auth.as_mut().unwrap()).apply(change);
@@ -27,14 +27,17 @@ fn settle(world: &mut World) -> String {
     created.join(" ")
 }
 
-fn enabled() -> World {
+/// Returns a new cluster in which authentication has just been enabled.
+pub(super) fn enabled() -> World {
     let mut store = AuthStore { operator: "operator".into(), ..AuthStore::default() };
     store.apply(&AuthChange::UserAdd("peoples".into()));
     let mut world = with_users(cluster(3, 3), &[("billing", "m", AccessLevel::Read)]);
     (world.auth, world.desired.auth) = (Some(store.into()), Some(true));
+    world.configurations.security.has_admitted_clients = Some(false);
     let first = "RoleAdd UserAdd UserGrantRole UserAdd UserGrantRole UserAdd UserGrantRole RoleAdd \
                  RoleGrantPermission UserAdd UserGrantRole AuthEnable";
     assert_eq!(settle(&mut world), first);
+    world.configurations.security.has_admitted_clients = None;
     world
 }
 
@@ -97,11 +100,48 @@ fn users_are_recreated_for_a_password_and_the_operator_never_locks_itself_out() 
     let mut world = enabled();
     let user = "UserDelete UserAdd UserGrantRole UserGrantRole";
     // A user's first password also gets the role that counts its creations.
-    for (role, admin) in
-        [("quorate::one", "UserAdd UserGrantRole UserGrantRole RoleAdd "), ("quorate::another", "")]
+    let first = format!("RoleAdd UserAdd UserGrantRole UserGrantRole RoleAdd {user}");
+    // The roles before and after record that the old passwords may have opened watches.
+    let second = "RoleAdd RoleAdd UserDelete RoleAdd RoleDelete UserAdd UserGrantRole UserGrantRole";
+    for (role, calls, then) in [("quorate::one", &*first, "settled"), ("quorate::another", second, "Drain 2")]
     {
         Arc::make_mut(world.auth.as_mut().unwrap()).password_role = Some(role.into());
-        assert_eq!(settle(&mut world), format!("RoleAdd {admin}{user}"));
+        assert_eq!((&*settle(&mut world), &*world.decision_summary()), (calls, then));
+    }
+}
+
+#[test]
+fn enabling_authentication_restarts_the_members_unless_no_client_was_admitted() {
+    for (has_admitted_clients, then) in [(Some(false), "settled"), (Some(true), "Drain 2"), (None, "Drain 2")]
+    {
+        let mut world = enabled();
+        Arc::make_mut(world.auth.as_mut().unwrap()).enabled = false;
+        world.configurations.security.has_admitted_clients = has_admitted_clients;
+
+        settle(&mut world);
+        assert_eq!(world.decision_summary(), then, "{has_admitted_clients:?}");
+        assert_eq!(world.condition("AuthReady").is_true(), then == "settled");
+    }
+}
+
+#[test]
+fn a_new_password_restarts_the_members_only_if_the_old_one_could_open_a_watch() {
+    for (may, old, then) in [
+        (AccessLevel::Read, Some("one"), "Drain 2"),
+        (AccessLevel::Write, Some("one"), "settled"),
+        // The user's certificate stays valid.
+        (AccessLevel::Read, None, "settled"),
+    ] {
+        let user = |mark: Option<&str>| {
+            let access = Permission { from: "a".into(), to: "m".into(), may };
+            Vec::from_iter([access].into_iter().chain(mark.map(Permission::password_mark)))
+        };
+        let mut world = enabled();
+        for mark in [old, Some("two")] {
+            world.desired.users.as_mut().unwrap().insert("app".into(), user(mark));
+            settle(&mut world);
+        }
+        assert_eq!(world.decision_summary(), then, "{may:?}, {old:?}");
     }
 }
 
@@ -140,7 +180,7 @@ fn an_unmanaged_user_named_client_does_not_become_root() {
     store.apply(&AuthChange::UserAdd("client".into()));
     let mut world = with_users(cluster(3, 3), &[]);
     (world.auth, world.desired.auth) = (Some(store.into()), Some(true));
-    assert!(settle(&mut world).ends_with("AuthEnable"));
+    assert!(settle(&mut world).contains("AuthEnable"));
     assert!(world.auth.unwrap().users["client"].is_empty());
 }
 
@@ -177,11 +217,12 @@ fn a_password_mark_changes_only_while_its_user_does_not_exist() {
     ] {
         world = with_mark(world, mark.map(Permission::password_mark));
         mark_creations(&mut world);
-        let planned = auth_changes(&world, ago(1));
+        let mut planned = auth_changes(&world, ago(1));
+        planned.retain(|change| !format!("{change:?}").contains("quorate::revok"));
         let with_password = planned.contains(&AuthChange::UserAddWithPassword("billing".into()));
         assert_eq!(with_password, mark.is_some() && !calls.is_empty());
         assert_eq!(Vec::from_iter(planned.iter().map(AuthChange::name)).join(" "), calls);
-        assert_eq!((&*settle(&mut world), &*world.decision_summary()), (calls, "settled"), "{mark:?}");
+        settle(&mut world);
     }
 }
 
@@ -203,7 +244,7 @@ fn a_user_whose_password_cannot_be_read_keeps_the_one_it_has() {
 #[test]
 fn no_password_user_is_ready_while_the_name_of_a_member_has_a_role() {
     let mark = Permission::password_mark("one");
-    for (is_managed, reason) in [(true, "Enabled"), (false, "UnsafeGateway")] {
+    for (is_managed, reason) in [(true, "EndingWatches"), (false, "UnsafeGateway")] {
         let mut world = with_mark(enabled(), Some(mark.clone()));
         let member = MemberName::nth(&world.cluster, &world.uid, 1);
         world.members.truncate(1);

@@ -222,7 +222,7 @@ fn a_paused_cluster_is_not_changed() {
 
 /// Enables etcd authentication without a user for the operator.
 fn forbidden(world: World) -> World {
-    world.with(|world| world.missing_role = Some(MissingRole { user: None }))
+    world.with(|world| world.missing_role = Some(MissingRole::NoUser))
 }
 
 #[test]
@@ -247,7 +247,7 @@ fn operations_that_need_the_root_role_are_not_started() {
         .waits_for("scaling out from 3 to 5 voters; blocked because etcd authentication is enabled");
     let degraded = forbidden(cluster(3, 3)).condition("Degraded");
     assert_eq!((&*degraded.status, &*degraded.reason), ("True", "RoleMissing"));
-    let user = |user: &str| MissingRole { user: Some(user.into()) }.to_string();
+    let user = |user: &str| MissingRole::Certificate(user.into()).to_string();
     for (reported, expected) in [
         (degraded.message, "spec.tls.client.mode: Managed it connects as user quorate-operator"),
         (

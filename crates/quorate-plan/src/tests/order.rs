@@ -307,5 +307,5 @@ fn a_member_is_undrained_after_its_operation_is_blocked() {
     assert_eq!(winner(&world), "defragment");
     // If `undrain` came first, it would see a defragmentation that still needs the member to be drained.
     assert_eq!(evaluate_after("undrain", &world, &world.decide()), None);
-    assert_eq!(winner(&world.with(|world| world.missing_role = Some(MissingRole { user: None }))), "undrain");
+    assert_eq!(winner(&world.with(|world| world.missing_role = Some(MissingRole::NoUser))), "undrain");
 }

@@ -431,3 +431,64 @@ fn peer_and_client_cas_are_rotated_without_an_outage() {
         );
     }
 }
+
+const DAY: i64 = 86_400;
+
+/// Returns a cluster whose client CA is rotated for its age. The new CA was added `days` ago, and all members trust it.
+fn aged(days: i64) -> World {
+    cluster(3, 3).secured().with(|world| {
+        let certificates = &mut world.certificates.client;
+        certificates.authorities[0].since = ago(2600 * DAY);
+        certificates.authorities[0].until = ago(-1050 * DAY);
+        certificates.authorities.push(authority("9f3c", days * DAY));
+        certificates.authorities[1].until = ago(-3650 * DAY);
+
+        for member in &mut world.members {
+            member.transport.client.trust.insert(id("9f3c"));
+        }
+    })
+}
+
+/// Like [`aged`], with certificates that the new CA issued `days` ago, and one from a minute ago.
+fn aged_and_reissued(days: i64) -> World {
+    aged(days + 30).with(|world| {
+        let certificates = &mut world.certificates.client;
+        certificates.issuer = Some(id("9f3c"));
+        certificates.leaf_certificates = vec![
+            leaf(&name(1).0, "9f3c", days * DAY),
+            leaf(&name(2).0, "9f3c", days * DAY),
+            leaf(&name(3).0, "9f3c", 60),
+        ];
+    })
+}
+
+#[test]
+fn a_rotation_that_nobody_asked_for_gives_clients_a_month_for_each_step() {
+    let requested = |world: &mut World| {
+        world.desired.rotate = Some(ago(10));
+        world.certificates.peer.authorities[0].since = ago(0);
+    };
+    let window = |world: &mut World| world.desired.rotation_window = Some(std::time::Duration::from_secs(60));
+    let expiring = |world: &mut World| world.certificates.client.authorities[0].until = ago(-DAY);
+    check([
+        ("clients load the CA", aged(29), "settled"),
+        ("a month has passed", aged(30), "UseAuthority"),
+        ("clients load their certificates", aged_and_reissued(29), "settled"),
+        ("a new member does not restart the wait", aged_and_reissued(30), "DropAuthority"),
+        ("the old CA expires", aged(2).with(expiring), "UseAuthority"),
+        ("a request", aged(1).with(requested), "UseAuthority"),
+        ("a request in the second step", aged_and_reissued(1).with(requested), "DropAuthority"),
+        ("rotationWindow is set", aged(1).with(window), "UseAuthority"),
+        (
+            "another change",
+            aged(1).with(|world| world.desired.options.snapshot_count = Some(5000)),
+            "Drain 2",
+        ),
+    ]);
+
+    for (world, files) in [(aged(29), "ca.crt"), (aged_and_reissued(29), "certificates")] {
+        let message = world.condition("CertificatesReady").message;
+        assert!(message.ends_with(&format!("their new {files} before {}", ago(-DAY))), "{message}");
+        assert!(world.status().is("Ready"));
+    }
+}

@@ -56,7 +56,7 @@ use super::{
     maintenance::{Findings, NOSPACE},
     name::MemberName,
     policy::Policy,
-    probe_errors::{MissingRole, ProbeError},
+    probe_errors::{Login, MissingRole, ProbeError},
     transport::{CaId, PeerDomain, Sides},
     version::{self, EtcdVersion, Minor, TransitionError},
 };
@@ -84,6 +84,8 @@ pub struct World {
     pub unresponsive: BTreeMap<MemberName, ProbeError>,
     /// Set if etcd authentication is enabled and the operator lacks the `root` role.
     pub missing_role: Option<MissingRole>,
+    /// What is known about the operator's credentials.
+    pub login: Login,
     /// The managed users whose published password etcd has rejected.
     pub rejected_logins: BTreeSet<String>,
     /// The members of a previous cluster with this name whose volumes still exist. After the cluster has formed,

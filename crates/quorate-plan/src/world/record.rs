@@ -49,6 +49,10 @@ pub struct SecurityRecord {
     /// Whether etcd authentication was enabled.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_auth_enabled: bool,
+    /// Whether the cluster has admitted clients, while the spec asks for authentication that is not enabled yet. `None` at any
+    /// other time, and if that is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub has_admitted_clients: Option<bool>,
 }
 
 impl SecurityRecord {

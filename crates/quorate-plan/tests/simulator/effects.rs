@@ -101,6 +101,9 @@ impl Model {
                 member.version = template.version;
                 let moves = member.transport != template.transport;
                 member.options = template.options.clone();
+                if let Some(access) = &mut self.access {
+                    access.take_server_only(member);
+                }
                 member.transport = template.transport.clone();
                 member.draining = member.draining.or(Some(now));
                 self.coverage.hit(match (from.minor().cmp(&to.minor()), from != to, moves) {
@@ -113,6 +116,7 @@ impl Model {
                 Ok(Ok(()))
             }
             Step::Try { .. } => Ok(Ok(())),
+            Step::Auth(change) => Ok(self.change_auth(change)),
             Step::UpdateInPlace { name } => Ok(self.update_in_place(name)),
             Step::Reconnect { name, .. } => Ok(self.reconnect(name)),
             Step::Snapshot { name, to } => Ok(self.begin_snapshot(name, *to)),
@@ -122,11 +126,10 @@ impl Model {
             Step::Defragment { .. }
             | Step::Compact { .. }
             | Step::DisarmNospace
-            | Step::Auth(_)
             | Step::RecordJoin(_)
             | Step::Retire { .. }
             | Step::ReleaseClaim => {
-                panic!("{step:?}: the model has no maintenance, users or migrations")
+                panic!("{step:?}: the model has no maintenance or migrations")
             }
             Step::Drain { name } => {
                 self.coverage.hit("drain");

@@ -1,6 +1,6 @@
 //! The explanation of each invariant, which is printed with a failure.
 
-use crate::{availability, comparisons, configuration, outages, security};
+use crate::{access, availability, comparisons, configuration, outages, security};
 
 /// The name and explanation of every invariant.
 const INVARIANTS: &[(&str, &str)] = &[
@@ -202,6 +202,13 @@ const INVARIANTS: &[(&str, &str)] = &[
     ),
     (outages::REACHABLE, "a Pod template whose Pods never become ready is never recorded as known-good"),
     (outages::KEEPS_CAS, "a recovery or an adoption keeps the CAs whose Secrets still exist"),
+    (access::KEEPS_ACCESS, "no step closes the operator's last way in"),
+    (
+        access::KEEPS_ROUTES,
+        "a cluster that has served without authentication keeps an endpoint until that is enabled",
+    ),
+    (access::STAYS_CLOSED, "a cluster that has always required authentication gets no endpoint without it"),
+    (access::ENDS_ACCESS, "while AuthReady is True, no client holds a watch that it could not open again"),
     ("no panic", "computing the decision and the status never panics"),
 ];
 

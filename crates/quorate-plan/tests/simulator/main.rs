@@ -14,7 +14,8 @@
 //!   trial finds those faults, and in half of the seeds also bad options. It never finds a bad Pod template.
 //! * Only `outages.rs` has node pools, adoptions and a spec that leaves TLS unset. A node pool is a property of a Pod
 //!   template, and every volume can follow its Pod to another pool.
-//! * Rolled-back data directories, alarms, external certificates, authentication and leadership
+//! * Only `access.rs` has authentication, users and watches.
+//! * Rolled-back data directories, alarms, external certificates and leadership
 //!   transfer on SIGTERM are not modeled. etcd versions differ only as described in `versions.rs`.
 //! * As in the planner, a raft snapshot under 3.6 counts even if a 3.5 member restarted after it. 3.7 then
 //!   crashes on one member, and an administrator reverts the spec.
@@ -30,6 +31,7 @@
 )]
 #![allow(unreachable_pub, reason = "a binary exports nothing")]
 
+mod access;
 mod adoption;
 mod availability;
 mod certificates;

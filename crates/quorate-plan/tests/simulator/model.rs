@@ -11,6 +11,7 @@ use quorate_plan::{
 };
 
 use crate::{
+    access::Access,
     availability::Availability,
     comparisons::Comparisons,
     configuration::Configurations,
@@ -105,6 +106,8 @@ pub struct Model {
     pub environment: Environment,
     pub availability: Availability,
     pub security: Security,
+    /// etcd's users and their watches, in the seeds that are about them.
+    pub access: Option<Access>,
     /// The machine of the voter that a member would replace if it were reserved in this pass.
     pub predecessor_node: Option<String>,
     pub etcd: Option<Etcd>,
@@ -188,6 +191,7 @@ impl Model {
             environment: Environment::default(),
             availability: Availability::default(),
             security: Security::default(),
+            access: None,
             predecessor_node: None,
             etcd: None,
             record: Record::default(),
@@ -446,7 +450,7 @@ pub fn random_source(rng: &mut Rng) -> Source {
 
 /// Returns whether these options make etcd exit on every start.
 pub fn is_bad(options: &EtcdOptions) -> bool {
-    !options.extra_args.is_empty()
+    options.extra_args.contains_key("no-such-flag")
 }
 
 /// Returns whether either of two members with these options can be the leader of the other.

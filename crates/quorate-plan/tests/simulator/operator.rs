@@ -88,7 +88,9 @@ impl Model {
                 invariants::tried(&world, step)?;
                 configuration::check_step(self, &world, step)?;
             }
+            let had_access = self.has_operator_access();
             let result = self.adopt_or_execute(&world, step)?;
+            self.check_access_after(step, had_access)?;
             self.coverage.steps += 1;
             self.count(&decision, step);
             self.trace_event(|| format!("    {} {}: {result:?}", step.kind(), step.member()));
@@ -198,7 +200,7 @@ impl Model {
             let observed = self.through_machine(member, observed);
             members.push(self.through_environment(member, observed));
         }
-        let world = World {
+        let mut world = World {
             orphaned_volumes: self.volumes.iter().map(|volume| volume.name.clone()).collect(),
             lacks_service: false,
             plaintext_volumes: self.plaintext_volumes(),
@@ -221,6 +223,7 @@ impl Model {
             members,
             unresponsive,
             missing_role: None,
+            login: Default::default(),
             rejected_logins: [].into(),
             attempts: self.attempts.clone(),
             failed_switch: Default::default(),
@@ -235,6 +238,7 @@ impl Model {
             domain: None,
             policy: self.policy,
         };
+        self.observe_access(&mut world);
         Ok((world, from))
     }
 

@@ -1,7 +1,7 @@
 //! Models a platform such as Kubernetes that restarts members on its own. A Pod takes time to start, or never
 //! starts with a bad template, and clients are routed to a member only while its whole Pod is ready.
 
-use quorate_plan::{Drift, DriftCause, Member, PlatformKind, World, status};
+use quorate_plan::{Drift, DriftCause, Member, PlatformKind, World, lockout, status};
 
 use crate::{
     etcd::Etcd,
@@ -150,13 +150,19 @@ impl Model {
 
     /// Routes clients to the voters that are not drained, as the reconciler does after each pass.
     pub fn serve(&mut self, world: &World) {
+        let is_withheld = lockout::withholds_clients(world);
+        if let Some(access) = &mut self.access {
+            access.has_admitted_clients |= world.record.cluster_id.is_some() && !is_withheld;
+        }
+
         let known = self.supervised && world.record.cluster_id.is_some();
         let Some(open) = status::in_service(world).filter(|_| known) else {
             return;
         };
         for member in &mut self.members {
             let since = member.pod.opened.unwrap_or(self.now);
-            member.pod.opened = open.contains(&member.name).then_some(since);
+            let may_open = !is_withheld || member.pod.opened.is_some();
+            member.pod.opened = (may_open && open.contains(&member.name)).then_some(since);
         }
     }
 

@@ -375,7 +375,7 @@ impl Platform for LocalPlatform {
 
     async fn add_authority(&self, side: Side) -> Result<(), SupervisorError> {
         let cluster = self.record_file()?.name;
-        let existing = tls::read_authorities(&self.dir, side)?;
+        let existing = self.members.recover_authorities(side)?;
         let entries = create_authority(&existing, &cluster, side, &self.members.policy, Timestamp::now())
             .map_err(TlsError::from)?;
 

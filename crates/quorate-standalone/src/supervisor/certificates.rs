@@ -9,7 +9,7 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_etcd::{
-    Credentials, Endpoint,
+    Credentials, Endpoint, OperatorIdentity,
     http::{Http, HttpError},
     tls_config,
 };
@@ -19,7 +19,7 @@ use quorate_plan::{
     certificates::Certificates,
     transport::{CaId, Listen},
 };
-use quorate_util::files::FileError;
+use quorate_util::files::{self, FileError};
 
 pub(crate) use super::tls::Names;
 use super::{
@@ -73,9 +73,34 @@ impl Members {
         Ok(Sides { peer: read(Side::Peer)?, client: read(Side::Client)? })
     }
 
+    fn identity(&self, side: Side) -> Result<OperatorIdentity, FileError> {
+        let authorities = tls::read_authorities(&self.dir, side)?;
+        tls::operator_identity(&self.dir, side, authorities, || self.tls_members(side))
+    }
+
+    /// Returns the directories of the members that use TLS on `side`.
+    fn tls_members(&self, side: Side) -> Result<Vec<MemberDir>, FileError> {
+        let members = readable_members(&self.dir)?.into_iter();
+        Ok(members.filter(|(_, file)| uses_tls(file, side)).map(|(dir, _)| dir).collect())
+    }
+
+    /// Returns the peer or client CAs, after putting back the certificates of those that are lost and still trusted.
+    pub(crate) fn recover_authorities(&self, side: Side) -> Result<CaSet, FileError> {
+        let mut bundles = Vec::new();
+        for member in self.tls_members(side)? {
+            bundles.extend(files::read(&member.trust(side))?);
+        }
+
+        let recovered =
+            tls::read_authorities(&self.dir, side)?.recovered_from(bundles.iter().map(String::as_str));
+        let entries = recovered.into_iter().map(|(name, pem)| (name, Some(pem))).collect();
+        tls::change_authorities(&self.dir, side, &entries)?;
+        tls::read_authorities(&self.dir, side)
+    }
+
     /// Returns the credentials for connecting to the members.
     pub(crate) fn credentials(&self) -> Result<Credentials, SupervisorError> {
-        let identities = tls::identities(&self.dir, self.authorities()?)?;
+        let identities = Sides { peer: self.identity(Side::Peer)?, client: self.identity(Side::Client)? };
         let credentials = self
             .certificates
             .credentials(&identities, &Sides::default(), self.policy.certificate_lifetime)
@@ -138,7 +163,8 @@ impl Members {
             result = result.and(self.renew_leaf(dir, file, side, &authorities));
         }
 
-        if side == Side::Client && authorities.issuer().is_some() {
+        if side == Side::Client && (authorities.issuer().is_some() || authorities.is_replacing_lost_issuer())
+        {
             let admin = self.names.lock().admin;
             result = result.and(tls::renew_client_leaf(
                 &self.dir,
@@ -177,7 +203,7 @@ impl Members {
         for side in Side::ALL.into_iter().filter(|side| uses_tls(file, *side)) {
             let authorities = tls::read_authorities(&self.dir, side)?;
             let renewed = self.renew_leaf(dir, file, side, &authorities);
-            let bundle = tls::trust_bundle(side, &file.transport.get(side).trust, &authorities)?;
+            let bundle = tls::trust_bundle(dir, side, &file.transport.get(side).trust, &authorities)?;
             tls::write_trust(dir, side, &bundle)?;
 
             // A failed renewal does not keep a member with a certificate from starting.
@@ -198,7 +224,7 @@ impl Members {
     ) -> Result<(), TlsError> {
         for side in Side::ALL.into_iter().filter(|side| uses_tls(file, *side)) {
             let authorities = tls::read_authorities(&self.dir, side)?;
-            let trusted = tls::trust_bundle(side, &file.transport.get(side).trust, &authorities)?;
+            let trusted = tls::trust_bundle(dir, side, &file.transport.get(side).trust, &authorities)?;
             let renewal = tls::next_leaf(
                 dir,
                 file,

@@ -29,6 +29,9 @@ use crate::supervisor::{
 /// The names at which members are reached in local mode.
 const LOOPBACK_NAMES: [&str; 3] = ["127.0.0.1", "::1", "localhost"];
 
+/// The certificate and the key for clients, in `tls/`.
+const CLIENT_FILES: [&str; 2] = ["client.crt", "client.key"];
+
 /// The names in the certificates that are issued on this machine.
 #[derive(Debug)]
 pub(crate) struct Names {
@@ -170,7 +173,7 @@ pub(in crate::supervisor) fn client_leaf(
     dir: &ClusterDir,
     authorities: &CaSet,
 ) -> Result<Option<Leaf>, FileError> {
-    Ok(pki::in_use(&read(&dir.tls(), ["client.crt", "client.key"], authorities)?, CLIENT))
+    Ok(pki::in_use(&read(&dir.tls(), CLIENT_FILES, authorities)?, CLIENT))
 }
 
 /// Issues the cluster's client certificate if it is due or the CA bundle next to it has changed.
@@ -183,7 +186,14 @@ pub(crate) fn renew_client_leaf(
     let path = dir.tls();
     let trust = authorities.bundle();
     let has_bundle_changed = files::read(&path.join("ca.crt"))?.as_deref() != Some(&trust);
-    let stored = match read(&path, ["client.crt", "client.key"], authorities)? {
+    if has_bundle_changed
+        && authorities.is_replacing_lost_issuer()
+        && let Some(kept) = stored_identity(&path, CLIENT_FILES, &path.join("ca.crt"), authorities)?
+    {
+        return Ok(write_client_files(&path, &trust, &kept.certificate, &kept.key)?);
+    }
+
+    let stored = match read(&path, CLIENT_FILES, authorities)? {
         StoredCertificate::Leaf(_) if has_bundle_changed => {
             StoredCertificate::Unreadable { reason: "the CA bundle has changed".into() }
         }
@@ -195,42 +205,63 @@ pub(crate) fn renew_client_leaf(
         return Ok(());
     };
 
-    let key = issued.key.reveal();
-    set::write(&path, &[("ca.crt", &trust), ("client.crt", &issued.certificate), ("client.key", key)])?;
+    write_client_files(&path, &trust, &issued.certificate, &issued.key)?;
     tracing::info!(path = %path.display(), "issued client certificate");
     Ok(())
 }
 
-/// Returns the identities that `up` uses to connect to members. Falls back to the stored client certificate
-/// while no client CA can sign.
-pub(in crate::supervisor) fn identities(
+fn write_client_files(path: &Path, trust: &str, certificate: &str, key: &SecretKey) -> Result<(), FileError> {
+    set::write(path, &[("ca.crt", trust), ("client.crt", certificate), ("client.key", key.reveal())])
+}
+
+/// Returns the identity with which `up` connects to members. While no CA can sign, that is the stored client certificate, or
+/// else the certificate of one of the `members`.
+pub(in crate::supervisor) fn operator_identity(
     dir: &ClusterDir,
-    authorities: Sides<CaSet>,
-) -> Result<Sides<OperatorIdentity>, FileError> {
-    let stored = stored_client_identity(dir, &authorities.client)?;
-    Ok(Sides {
-        peer: operator_identity(authorities.peer, None),
-        client: operator_identity(authorities.client, stored),
-    })
-}
-
-fn operator_identity(authorities: CaSet, stored: Option<Identity>) -> OperatorIdentity {
+    side: Side,
+    authorities: CaSet,
+    members: impl FnOnce() -> Result<Vec<MemberDir>, FileError>,
+) -> Result<OperatorIdentity, FileError> {
     if authorities.issuer().is_some() {
-        return OperatorIdentity::Signed(Box::new(authorities));
+        return Ok(OperatorIdentity::Signed(Box::new(authorities)));
     }
-    stored.map_or(OperatorIdentity::Nothing, OperatorIdentity::Kept)
+
+    let clients = dir.tls();
+    if side == Side::Client
+        && let Some(stored) = stored_identity(&clients, CLIENT_FILES, &clients.join("ca.crt"), &authorities)?
+    {
+        return Ok(OperatorIdentity::Kept(stored));
+    }
+
+    for member in members()? {
+        let files = ["tls.crt", "tls.key"];
+        if let Some(stored) =
+            stored_identity(&member.certificate(side), files, &member.trust(side), &authorities)?
+        {
+            return Ok(OperatorIdentity::Borrowed(stored));
+        }
+    }
+    Ok(OperatorIdentity::Nothing)
 }
 
-/// Returns the stored client certificate and key, if they are usable.
-fn stored_client_identity(dir: &ClusterDir, authorities: &CaSet) -> Result<Option<Identity>, FileError> {
-    let path = dir.tls();
-    if !matches!(read(&path, ["client.crt", "client.key"], authorities)?, StoredCertificate::Leaf(_)) {
+/// Returns a stored certificate and its key, if they are usable. The `bundle` beside them may have CAs that are lost.
+fn stored_identity(
+    dir: &Path,
+    [certificate, key]: [&str; 2],
+    bundle: &Path,
+    authorities: &CaSet,
+) -> Result<Option<Identity>, FileError> {
+    let bundle = files::read(bundle)?.unwrap_or_default();
+    let authorities =
+        authorities.bundle() + &String::from_iter(authorities.recovered_from([&*bundle]).into_values());
+    if authorities.is_empty()
+        || !matches!(read(dir, [certificate, key], &CaSet::default())?, StoredCertificate::Leaf(_))
+    {
         return Ok(None);
     }
 
-    let certificate = files::read(&path.join("client.crt"))?;
-    let key = files::read(&path.join("client.key"))?.map(SecretKey::new);
-    let authorities = authorities.bundle();
+    let certificate = files::read(&dir.join(certificate))?;
+    let key = files::read(&dir.join(key))?.map(SecretKey::new);
     Ok(certificate
         .zip(key)
         .map(|(certificate, key)| Identity { certificate, key, authorities }))
@@ -265,16 +296,24 @@ fn issue_if_due(
     Ok(Some(issuer.issue(request, now, lifetime)?))
 }
 
-/// Returns the CA bundle that a member's process loads at startup.
+/// Returns the CA bundle that a member's process loads at startup. A CA that is lost is taken from the member's last bundle.
 ///
 /// # Errors
 /// Returns an error if the certificate of a trusted CA is missing.
 pub(in crate::supervisor) fn trust_bundle(
+    member: &MemberDir,
     side: Side,
     trust: &BTreeSet<CaId>,
     authorities: &CaSet,
 ) -> Result<String, TlsError> {
-    let bundle = trust.iter().map(|id| authorities.certificate(id)).collect::<Option<String>>();
+    let mut recovered = CaSet::default();
+    if authorities.issuer().is_none() {
+        recovered =
+            recovered.also_trusting(&pki::blocks(&files::read(&member.trust(side))?.unwrap_or_default()));
+    }
+
+    let certificate = |id| authorities.certificate(id).or_else(|| recovered.certificate(id));
+    let bundle = trust.iter().map(certificate).collect::<Option<String>>();
     if let Some(bundle) = bundle
         && !bundle.is_empty()
     {
