@@ -3,6 +3,7 @@
 mod ca_rotation;
 mod cert_manager;
 mod external_certificates;
+mod gateway;
 mod lost_ca;
 mod secrets;
 

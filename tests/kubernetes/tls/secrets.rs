@@ -49,17 +49,15 @@ pub fn without_any_secret_no_pod_is_deleted_and_the_advice_works(namespace: &Tes
 
 #[tag(soak)]
 #[test]
-fn lost_cas_are_replaced_by_disabling_and_enabling_tls() {
-    let namespace = cluster("quorate-no-cas", MANAGED);
+fn lost_cas_are_replaced_on_request_with_tls_on() {
+    let namespace = cluster("quorate-no-cas", &MANAGED.replace("tls: {", "tls: {rotationWindow: 5s, "));
     namespace
         .kubectl
         .must(&["delete", "secret", "demo-peer-ca", "demo-client-ca"], "");
     wake(&namespace);
-    wait_for(&namespace, "CertificatesReady", &["False AuthorityLost", "mode to Disabled"]);
-    for spec in [DISABLED, MANAGED] {
-        namespace.apply("demo", spec);
-        namespace.wait_applied();
-    }
+    wait_for(&namespace, "CertificatesReady", &["False AuthorityLost", "quorate rotate-certificates"]);
+
+    namespace.quorate(&["rotate-certificates", "demo", "--wait", "--timeout=15m"]);
     wait_for(&namespace, "CertificatesReady", &["True AsExpected"]);
     assert_key_is_kept(&namespace);
 }

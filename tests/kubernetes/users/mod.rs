@@ -1,5 +1,6 @@
 //! Authentication and EtcdUsers.
 
+mod lockout;
 mod passwords;
 
 use std::{fs, time::Duration};
@@ -108,6 +109,7 @@ fn credentials_need_a_mode_and_each_creation_has_a_new_password() {
     home.kubectl.must(&APPLY, &billing);
     eventually("the new user is granted access", || reasons(&home) == "Granted" && password().is_some());
     let current = password().unwrap();
+    home.wait("demo", "the members have restarted", |status| status.is("Ready") && status.is("AuthReady"));
 
     let logs_in = |password: &str| {
         let login = format!("--user=billing:{password}");

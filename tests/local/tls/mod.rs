@@ -5,6 +5,7 @@ mod authentication;
 mod clock;
 mod files;
 mod migration;
+mod old_cas;
 mod renewal;
 
 use std::{

@@ -1,6 +1,7 @@
 //! Authentication and users in local mode, tested with etcdctl.
 
 mod advisories;
+mod lockout;
 pub mod passwords;
 
 use std::{
@@ -12,7 +13,7 @@ use std::{
 };
 
 use quorate_api::manifest;
-use quorate_plan::{Decision, Policy, version::Minor};
+use quorate_plan::{Decision, Policy, Step, version::Minor};
 use quorate_test::{
     etcd::binary,
     in_process::{fast_policy, reconciler, runtime},
@@ -41,6 +42,12 @@ fn etcdctl(up: &Up, dir: &Path, expected: &str) -> Command {
         .arg(fs::read_to_string(dir.join("endpoints")).unwrap())
         .args(expected.split(' '));
     command
+}
+
+/// Returns whether a user can put a key with the files in its directory.
+pub fn can_put(up: &Up, user: &str, key: &str) -> bool {
+    let dir = up.dir().join("users").join(user);
+    etcdctl(up, &dir, &format!("put {key} 1")).output().unwrap().status.success()
 }
 
 fn wait(up: &Up, generation: i64, reason: &str) {
@@ -249,20 +256,23 @@ fn an_operator_that_crashes_after_each_step_converges_and_then_writes_nothing() 
             let mut reconciler = reconciler(&up, fast_policy()).await;
             reconciler.ensure().await.unwrap();
             let (world, _) = reconciler.observe().await.unwrap();
-            if let Some(step) = quorate_plan::decide(&world, jiff::Timestamp::now()).steps().first() {
+            let decision = quorate_plan::decide(&world, jiff::Timestamp::now());
+            if let Some(step @ Step::Auth(_)) = decision.steps().first() {
                 reconciler.execute(&world, step).await.unwrap();
                 steps.push(step.kind());
             }
         }
         assert_eq!(
             steps.join(" "),
-            "RoleAdd RoleGrantPermission RoleGrantPermission UserAdd UserGrantRole AuthEnable"
+            "RoleAdd RoleAdd RoleGrantPermission RoleGrantPermission UserAdd UserGrantRole AuthEnable RoleAdd RoleDelete"
         );
         let mut reconciler = reconciler(
             &up,
             Policy { comparison_interval: Duration::ZERO, sample_interval: Duration::ZERO, ..fast_policy() },
         )
         .await;
+        while reconciler.pass().await.unwrap().decision != Decision::Settled {}
+
         let mut indices = Vec::new();
         while indices.len() < 10 {
             let pass = reconciler.pass().await.unwrap();

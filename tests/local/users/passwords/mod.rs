@@ -68,7 +68,7 @@ fn a_client_that_has_not_logged_in_gets_no_access_not_even_during_an_upgrade() {
     for file in ["logins.yaml", "record.yaml", "status.yaml"] {
         assert!(!fs::read_to_string(up.dir().join(file)).unwrap().contains("changed\n"), "{file}");
     }
-    assert!(!up.log().contains("pässword") && !up.log().contains("restarting"));
+    assert!(!up.log().contains("pässword") && up.log().contains("to close the watches"));
 
     let anonymous = gateway.keep_trying(addresses(up.dir()));
     let older = std::mem::replace(&mut up.binary, newer.clone());
