@@ -1,6 +1,5 @@
-# Disables client TLS and keeps peer TLS. Use this for applications that do not support TLS, or that connect through an
-# address that is not in the certificates, such as a NodePort. Anyone who can reach port 2379 can read and write all keys,
-# so restrict access as in network-policy.yaml.
+# Disables client TLS and keeps peer TLS. Use this only for applications that do not support TLS. Anyone who can reach
+# port 2379 can read and write all keys, so restrict access as in network-policy.yaml.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:
