@@ -17,6 +17,7 @@ pub mod bolt;
 mod etcd;
 pub mod format;
 mod history;
+pub mod inheritance;
 mod inventory;
 mod large_files;
 pub mod log;
@@ -49,6 +50,7 @@ pub use self::{
     recorder::{flush_request::Flusher, supervise::supervise},
     restore::{
         ClientAccess, Restored, Seed, SourceError, check,
+        credentials::SourceCredentials,
         dry_run::dry_run,
         find::{Source, meant_timeline},
         origin::{Fetched, Origin, RestoreError, SelectError},

@@ -81,7 +81,13 @@ pub(crate) const CERTIFICATES_CHANGED: &str = "quorate.dev/certificates-changed"
 pub const RESULT: &str = "quorate.dev/result";
 /// Annotation on a scheduled EtcdBackup that is a retry: the number of consecutive failures before it.
 pub(crate) const RETRY: &str = "quorate.dev/retry";
-/// Label on a PVC whose data was replaced: the name of the EtcdCluster. The PVC's member labels are removed.
+/// Annotation on a Secret that a cluster has inherited: the UIDs of the clusters that had it before, separated by commas,
+/// or `from-backup` if the user has supplied it.
+pub(crate) const INHERITED_FROM: &str = "quorate.dev/inherited-from";
+/// Annotation on an EtcdCluster that starts from a backup: which credentials it has inherited, as `UID/JSON`.
+pub(crate) const INHERITANCE: &str = "quorate.dev/inheritance";
+/// Label on a PVC whose data was replaced, and on a Secret that was set aside: the name of the EtcdCluster. The PVC's
+/// member labels are removed.
 pub const FORMER_DATA_OF: &str = "quorate.dev/former-data-of";
 /// Annotation on an EtcdMember: its replacement was requested.
 pub const REPLACE: &str = "quorate.dev/replace-requested";

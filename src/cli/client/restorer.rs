@@ -52,7 +52,12 @@ pub(crate) trait Restorer {
     async fn find(&mut self, from: BackupSource) -> Result<(Self::Data, String), CommandError>;
 
     /// Makes the checks that precede the loading of `data`, and prints what a restore would do. Changes nothing.
-    async fn preview(&self, data: Self::Data, deadline: Deadline) -> Result<(), CommandError>;
+    async fn preview(
+        &self,
+        data: Self::Data,
+        purpose: Purpose,
+        deadline: Deadline,
+    ) -> Result<(), CommandError>;
 
     /// Observes the survivors, or only the member `named`, and the backup store.
     async fn recovery_inputs(

@@ -127,22 +127,27 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Restores `spec.bootstrap.from` into a cluster that has not formed yet.
+/// Restores `spec.bootstrap.from` into a cluster that has not formed yet, or prepares it to start empty.
 async fn restore_first_data(
     args: &UpArgs,
     dir: &ClusterDir,
     record: &RecordFile,
 ) -> Result<(), CommandError> {
-    let Some(from) = record.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref()) else {
-        return Ok(());
-    };
     let receiver = Receiver { name: &record.name, spec: &record.spec, current: (None, None) };
-    let Some(origin) = restore::find_optional(from, receiver).await? else {
-        return Ok(());
+    let origin = match record.spec.source() {
+        Some(from) => restore::find_optional(from, receiver).await?,
+        None => None,
     };
 
     let cluster = Cluster { dir, record, etcd: &args.etcd, port: Some(args.port) };
-    local_restorer::replace_data(cluster, &origin, Purpose::Bootstrap, Deadline::after(None)).await
+    match origin {
+        Some(origin) => {
+            local_restorer::replace_data(cluster, &origin, Purpose::Bootstrap, Deadline::after(None)).await
+        }
+        // The members of an interrupted start already use the credentials.
+        None if record.record.serial > 0 => Ok(()),
+        None => restore::print_notes(&cluster.start_empty().await?),
+    }
 }
 
 /// Prints what `quorate up` would change, without creating or locking the directory.

@@ -14,9 +14,7 @@ use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ClusterCredentials, KeyError, Origin, RestoreError, SelectError, Source,
-    format::layout::Owner,
-    pod,
+    KeyError, Origin, RestoreError, SelectError, Source, SourceCredentials, pod,
     store::StoreError,
     timeline::{Refusal, Selection},
 };
@@ -100,21 +98,19 @@ impl Request {
         }
     }
 
-    /// If there is no backup, or it has no credentials, they are empty.
     async fn credentials(&self, part: &Part) -> Result<String, TransferError> {
-        let mut credentials = None;
-        if let Some(origin) = select_in_pod(&self.source, &self.selection).await? {
-            let origin = origin.unlock(pod::identities()?).await?;
-            credentials = origin.credentials(&Owner::named(&self.source.own_cluster).name).await?;
-        }
+        let credentials = match select_in_pod(&self.source, &self.selection).await? {
+            Some(origin) => origin.unlock(pod::identities()?).await?.credentials().await?,
+            None => SourceCredentials::NoData,
+        };
 
-        part.encrypt(&credentials.unwrap_or_default()).ok_or(TransferError::Invalid)
+        part.encrypt(&credentials).ok_or(TransferError::Invalid)
     }
 }
 
 impl Part {
     /// Encrypts the hash of all the credentials, followed by this part of them.
-    fn encrypt(&self, credentials: &ClusterCredentials) -> Option<String> {
+    fn encrypt(&self, credentials: &SourceCredentials) -> Option<String> {
         let json = serde_json::to_vec(credentials).ok()?;
         let mut plain = digest(&SHA256, &json).as_ref().to_vec();
         plain.extend(json.iter().skip(self.offset).take(PART_SIZE));
@@ -146,7 +142,7 @@ impl Receiver {
     ///
     /// # Errors
     /// Fails and starts over if the message is invalid, or if the parts are from different credentials.
-    pub fn receive(&mut self, message: &str) -> Result<Option<ClusterCredentials>, TransferError> {
+    pub fn receive(&mut self, message: &str) -> Result<Option<SourceCredentials>, TransferError> {
         let mut json = std::mem::take(&mut self.received);
 
         let sealed = STANDARD.decode(message).map_err(|_| TransferError::Invalid)?;
@@ -191,11 +187,15 @@ mod tests {
     use quorate_pki::Password;
 
     use super::*;
+    use crate::ClusterCredentials;
 
-    fn credentials(text: &str, count: usize) -> ClusterCredentials {
-        ClusterCredentials {
-            password: Some(Password::new(&text.repeat(count))),
-            ..ClusterCredentials::default()
+    fn credentials(text: &str, count: usize) -> SourceCredentials {
+        let password = Some(Password::new(&text.repeat(count)));
+        SourceCredentials::Backup {
+            owner: "prod/demo".into(),
+            is_own: false,
+            is_locked: false,
+            credentials: Box::new(ClusterCredentials { password, ..ClusterCredentials::default() }),
         }
     }
 

@@ -106,7 +106,10 @@ impl PodWork {
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, PodError> {
         let binaries = verify.then(|| EtcdBinaries::locate(&self.etcd)).transpose()?;
-        let credentials = self.include_credentials.then(cluster_credentials).transpose()?;
+        let credentials = self
+            .include_credentials
+            .then(|| cluster_credentials(&self.protection.secret))
+            .transpose()?;
         let protection = Protection { credentials, ..self.protection.clone() };
         let store = &Store::open(&self.store, &pod::settings()?)?.protected(protection);
         let owner = Owner::named(&self.cluster);
@@ -250,12 +253,12 @@ pub fn password() -> Result<Option<Password>, FileError> {
 }
 
 /// Reads the mounted CAs and admin password.
-fn cluster_credentials() -> Result<ClusterCredentials, FileError> {
+fn cluster_credentials(cluster_uid: &str) -> Result<ClusterCredentials, FileError> {
     let read = |side: Side| {
         ClusterCredentials::read_authorities(&Path::new(pod::AUTHORITIES).join(side.to_string()))
     };
     let authorities = Sides { peer: read(Side::Peer)?, client: read(Side::Client)? };
-    Ok(ClusterCredentials { authorities, password: password()? })
+    Ok(ClusterCredentials { authorities, password: password()?, cluster_uid: Some(cluster_uid.to_owned()) })
 }
 
 /// Loads TLS credentials from a mounted `kubernetes.io/tls` Secret. Returns empty credentials if a file is

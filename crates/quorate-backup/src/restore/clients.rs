@@ -3,6 +3,8 @@
 //! The data has the passwords of its time. The admin user gets the current password here, and the reconciler then
 //! logs in and updates the other managed users.
 //!
+//! Data that has authentication enabled gets Quorate's users if it lacks them, as a snapshot of another etcd does.
+//!
 //! The data may also predate authentication. If the cluster requires it, it is enabled here, so that no member ever
 //! serves the data without it.
 //!
@@ -83,18 +85,23 @@ impl ClientAccess {
         Self { signs_tokens, quota: Some(options.quota_backend_bytes.unwrap_or_default()), ..Self::default() }
     }
 
-    /// Requires authentication. An imported CA, or one of the user, may issue the name of the shared client certificate to
-    /// anyone.
+    /// Lets the certificates that Quorate issues administer the data, unless other names are set. An imported CA, or one
+    /// of the user, may issue the name of the shared client certificate to anyone.
     #[must_use]
-    pub fn requiring_auth(self, trusts_foreign_ca: bool) -> Self {
-        let mut names = self.administrators.clone();
-        if names.is_empty() {
-            names.push(OPERATOR.into());
+    pub fn with_default_administrators(mut self, trusts_foreign_ca: bool) -> Self {
+        if self.administrators.is_empty() {
+            self.administrators.push(OPERATOR.into());
             if !trusts_foreign_ca {
-                names.push(CLIENT.into());
+                self.administrators.push(CLIENT.into());
             }
         }
+        self
+    }
 
+    /// Requires authentication, with [these administrators](Self::with_default_administrators).
+    #[must_use]
+    pub fn requiring_auth(self, trusts_foreign_ca: bool) -> Self {
+        let names = self.clone().with_default_administrators(trusts_foreign_ca).administrators;
         Self { required_auth: Some(names), ..self }
     }
 
@@ -114,14 +121,14 @@ impl ClientAccess {
         Self { raft_index: self.raft_index.max(index), ..self }
     }
 
-    /// Prepares the data of `etcd`, and returns notes for the user. `has_passwords` is whether any user in the data
-    /// has a password.
+    /// Prepares the data of `etcd`, and returns whether it has authentication enabled, and notes for the user.
+    /// `has_passwords` is whether any user in the data has a password.
     pub(super) async fn prepare(
         &self,
         binaries: &EtcdBinaries,
         etcd: &TemporaryEtcd,
         has_passwords: bool,
-    ) -> Result<Vec<(&'static str, String)>, ToolError> {
+    ) -> Result<(bool, Vec<(&'static str, String)>), ToolError> {
         let (was_enabled, _) = retry_on_timeout(|| etcd.client().auth_status()).await?;
         let is_enabled = was_enabled || self.enable_auth(etcd).await?;
         let is_reset = self.set_admin_password(binaries, etcd, is_enabled).await?;
@@ -152,7 +159,7 @@ impl ClientAccess {
             notes.push(("tokens", self.reject_old_tokens(etcd).await.to_owned()));
         }
 
-        Ok(notes)
+        Ok((is_enabled, notes))
     }
 
     /// Enables authentication if the cluster requires it, and returns whether it did.

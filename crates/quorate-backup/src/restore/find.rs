@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
+use quorate_plan::ClusterId;
 use serde::{Deserialize, Serialize};
 
 use super::first_revision;
@@ -10,7 +11,7 @@ use crate::{
     format::layout::{BackupLocation, ChoiceError, Manifest, Owner, RecoveryTarget, choose},
     log::Chain,
     store::{Store, StoreError},
-    timeline::{Branch, Refusal, Selection, Timeline, TimelineId, head, route, select},
+    timeline::{Branch, Refusal, Selection, Timeline, TimelineId, ancestry, head, route, select},
 };
 
 /// Specifies the backup that a cluster is restored from.
@@ -70,7 +71,36 @@ pub struct FoundBackup {
 impl FoundBackup {
     /// Returns whether the cluster that is being restored took this backup. Only then may the restore write to its store.
     pub(crate) fn is_own(&self) -> bool {
-        self.request.1.replaces == Some(self.location.cluster_id)
+        self.replaces() == Some(self.location.cluster_id)
+    }
+
+    /// Returns the ID of the cluster that is restored in place.
+    pub(super) fn replaces(&self) -> Option<ClusterId> {
+        self.request.1.replaces
+    }
+
+    /// Returns the usable backups of the restored history, newest first, down to this one's timeline.
+    pub(super) async fn newest_backups(
+        &self,
+        store: &Store,
+    ) -> Result<Vec<(BackupLocation, Manifest)>, StoreError> {
+        let (source, selection) = &self.request;
+        let loaded = separate(load(store, source, selection, &self.damaged, None).await)?;
+        let timelines = loaded.unwrap_or_default();
+        // The store has changed since this backup was chosen.
+        let Ok(head) = head(&timelines, selection) else {
+            return Ok(vec![(self.location.clone(), self.manifest.clone())]);
+        };
+
+        let mut backups = Vec::new();
+        for timeline in ancestry(&timelines, head) {
+            let usable = timeline.usable().rev();
+            backups.extend(usable.map(|(backup, manifest)| (backup.location.clone(), manifest.clone())));
+            if timeline.id == self.branch.timeline {
+                break;
+            }
+        }
+        Ok(backups)
     }
 
     /// Chooses again, without the snapshot or segment with this key. The request is judged as before, so the result is
@@ -126,25 +156,27 @@ pub async fn meant_timeline(
     source: &Source,
     selection: &Selection,
 ) -> Result<Result<TimelineId, Refusal>, StoreError> {
-    let timelines = separate(load(store, source, selection, &BTreeSet::new()).await)?;
+    let named = BackupLocation::from_dir(store.prefix());
+    let timelines = separate(load(store, source, selection, &BTreeSet::new(), named.as_ref()).await)?;
     Ok(timelines.and_then(|timelines| Ok(head(&timelines, selection)?.id)))
 }
 
-/// Loads the timelines to choose from, with the ends of their logs if there is a choice.
+/// Loads the timelines to choose from, with the ends of their logs if there is a choice. With `named`, they have only that
+/// backup.
 async fn load(
     store: &Store,
     source: &Source,
     selection: &Selection,
     damaged: &BTreeSet<String>,
+    named: Option<&BackupLocation>,
 ) -> Result<Vec<Timeline>, LookupError> {
-    let named = BackupLocation::from_dir(store.prefix());
     let directories = directories(store, source, selection).await?;
     let has_choice = directories.len() > 1;
 
     let mut timelines = Vec::new();
     for directory in directories {
         let mut timeline = store.timeline(directory, usize::MAX).await?;
-        if let Some(named) = &named {
+        if let Some(named) = named {
             timeline.backups.retain(|backup| backup.location == *named);
         }
         timeline.exclude(damaged);
@@ -245,9 +277,9 @@ async fn load_and_select(
 ) -> Result<FoundBackup, LookupError> {
     // The location of a backup selects that backup, and without a target none of the log.
     let named = BackupLocation::from_dir(store.prefix());
-    let at = source.at.or(named.map(|location| RecoveryTarget::Time(location.time)));
+    let at = source.at.or(named.as_ref().map(|location| RecoveryTarget::Time(location.time)));
 
-    let mut timelines = load(store, source, selection, &damaged).await?;
+    let mut timelines = load(store, source, selection, &damaged, named.as_ref()).await?;
     let (id, reachable) = route(&timelines, at, selection).map(|(timeline, at)| (timeline.id, at))?;
     for timeline in timelines.iter_mut().filter(|timeline| timeline.id == id) {
         load_log_for(store, timeline, reachable, &mut damaged).await?;

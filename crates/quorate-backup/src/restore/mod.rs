@@ -1,6 +1,7 @@
 //! Restores a snapshot into the data directory of the first member of a new cluster.
 
 mod clients;
+pub(crate) mod credentials;
 pub(crate) mod dry_run;
 pub(crate) mod find;
 pub(crate) mod origin;
@@ -69,6 +70,9 @@ pub struct Restored {
     pub member_id: MemberId,
     /// The revision that the new cluster starts at.
     pub revision: i64,
+    /// Whether the data has authentication enabled. An agent of an earlier release does not report this.
+    #[serde(default)]
+    pub is_auth_enabled: bool,
     /// Notes for the user, each a one-word label and a sentence.
     pub notes: Vec<(String, String)>,
 }
@@ -189,7 +193,8 @@ pub async fn restore(
     for alarm in etcd.disarm().await? {
         notes.push(("alarm", format!("disarmed the {alarm} alarm in the restored data")));
     }
-    notes.extend(clients.prepare(binaries, &etcd, has_passwords).boxed().await?);
+    let (is_auth_enabled, client_notes) = clients.prepare(binaries, &etcd, has_passwords).boxed().await?;
+    notes.extend(client_notes);
 
     etcd.stop().await?;
     if !suspended.is_empty() {
@@ -197,7 +202,7 @@ pub async fn restore(
     }
 
     let notes = notes.into_iter().map(|(label, text)| (label.to_owned(), text)).collect();
-    Ok(Restored { cluster_id, member_id: id, revision, notes })
+    Ok(Restored { cluster_id, member_id: id, revision, is_auth_enabled, notes })
 }
 
 /// Refuses a database of this size that would be close to the quota, like an edit of the quota.

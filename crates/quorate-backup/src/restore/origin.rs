@@ -31,7 +31,7 @@ use crate::{
         layout::{ChoiceError, RecoveryTarget},
     },
     log::{Digests, SegmentName},
-    store::{Store, StoreError, protection::ClusterCredentials},
+    store::{Store, StoreError},
     timeline::{Branch, Lineage, Refusal, Selection},
 };
 
@@ -218,31 +218,6 @@ impl Origin {
             }
             Self::File(_) | Self::DataDir(_) | Self::Survivor(..) => Ok(self),
         }
-    }
-
-    /// Returns the CAs and the login in the backup, if it has any and is of a cluster called `name`. A copy with
-    /// another name must not accept the certificates of the original.
-    ///
-    /// # Errors
-    /// Returns an error if the backup cannot be read or decrypted.
-    pub async fn credentials(&self, name: &str) -> Result<Option<ClusterCredentials>, StoreError> {
-        let Self::Backup(store, found, _) = self else {
-            return Ok(None);
-        };
-
-        let mut found = FoundBackup::clone(found);
-        while found.location.owner.name == name {
-            match store.secrets(&found.location).await {
-                Ok(secrets) => {
-                    return Ok(secrets
-                        .credentials
-                        .filter(|credentials| *credentials != ClusterCredentials::default()));
-                }
-                Err(error) => found = substitute(store, &found, error).await?,
-            }
-        }
-
-        Ok(None)
     }
 
     /// Creates the data directory of the seed member, with revisions above `seen`. The directory is unusable

@@ -8,7 +8,11 @@ use quorate_util::files::{self, FileError};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
-use crate::{format::encoding::Encoding, log::Digests};
+use crate::{
+    format::encoding::Encoding,
+    inheritance::{Credential, Fingerprint},
+    log::Digests,
+};
 
 /// How a cluster protects its backups and its change log. The `Debug` output omits the secrets.
 #[derive(Clone, Default)]
@@ -65,6 +69,9 @@ pub struct ClusterCredentials {
     pub authorities: Sides<BTreeMap<String, String>>,
     /// The admin password, from which the users' passwords are derived.
     pub password: Option<Password>,
+    /// The UID of the cluster that has them. Backups of earlier releases lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_uid: Option<String>,
 }
 
 impl ClusterCredentials {
@@ -104,24 +111,44 @@ impl ClusterCredentials {
         entries
     }
 
-    /// Returns the note for the summary of a restore that has used these credentials.
-    pub fn note(&self) -> (String, String) {
-        ("clients".to_owned(), format!("keep their credentials; taken from the backup: {}", self.describe()))
+    /// Identifies each credential that is present.
+    pub fn fingerprints(&self) -> BTreeMap<Credential, Fingerprint> {
+        let mut fingerprints = BTreeMap::new();
+        for (side, entries) in self.sides() {
+            let cas = CaSet::from_entries(&entries).observed();
+            let ids = cas.authorities.into_iter().map(|ca| ca.id.0).collect();
+            let active = if cas.problem.is_none() {
+                cas.issuer.map(|id| id.0)
+            } else {
+                None
+            };
+            fingerprints.insert(Credential::Ca(side), Fingerprint { ids, active });
+        }
+
+        if let Some(password) = &self.password {
+            let id = password.fingerprint();
+            fingerprints
+                .insert(Credential::Password, Fingerprint { ids: vec![id.clone()], active: Some(id) });
+        }
+        fingerprints
     }
 
-    /// Lists what there is, such as "client CA, admin password".
-    pub fn describe(&self) -> String {
-        let mut parts: Vec<_> = self.sides().map(|(side, _)| format!("{side} CA")).collect();
-        if self.password.is_some() {
-            parts.push("admin password".to_owned());
+    /// Removes all credentials except those in `wanted`.
+    #[must_use]
+    pub fn only(mut self, wanted: &[Credential]) -> Self {
+        for side in Side::ALL.into_iter().filter(|side| !wanted.contains(&Credential::Ca(*side))) {
+            self.authorities.get_mut(side).clear();
         }
-        parts.join(", ")
+        if !wanted.contains(&Credential::Password) {
+            self.password = None;
+        }
+        self
     }
 }
 
 impl fmt::Debug for ClusterCredentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ClusterCredentials({})", self.describe())
+        f.debug_tuple("ClusterCredentials").field(&self.fingerprints().keys()).finish()
     }
 }
 

@@ -43,8 +43,13 @@ mod tests {
             let lineage = Lineage { parent, replaces };
             for after in [vec![], vec![("revision".to_owned(), "1000000017".to_owned())]] {
                 let notes = [vec![("restored".into(), "s3://a/b".into())], lineage.notes(), after].concat();
-                let restored =
-                    Restored { cluster_id: ClusterId(1), member_id: MemberId(1), revision: 1, notes };
+                let restored = Restored {
+                    cluster_id: ClusterId(1),
+                    member_id: MemberId(1),
+                    revision: 1,
+                    is_auth_enabled: false,
+                    notes,
+                };
                 assert_eq!(Lineage::from_message(&restored.message()), lineage);
             }
         }

@@ -39,7 +39,7 @@ pub use self::{
 pub(crate) use self::{
     reach::Choice,
     select::{head, select},
-    succession::{competitors, new_header, unrelated},
+    succession::{ancestry, competitors, new_header, unrelated},
 };
 pub use crate::format::timeline_id::TimelineId;
 

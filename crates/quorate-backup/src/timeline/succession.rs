@@ -10,7 +10,7 @@ pub(super) fn get(timelines: &[Timeline], id: TimelineId) -> Option<&Timeline> {
 
 /// Returns `head` and the timelines before it: first those that its cluster was on, then those that its data
 /// came from.
-pub(super) fn ancestry<'t>(timelines: &'t [Timeline], head: &'t Timeline) -> Vec<&'t Timeline> {
+pub(crate) fn ancestry<'t>(timelines: &'t [Timeline], head: &'t Timeline) -> Vec<&'t Timeline> {
     ancestry_until(timelines, head, |_| false)
 }
 

@@ -174,7 +174,7 @@ impl ClusterCertificates<'_> {
         inputs: &Inputs,
         mut entries: Entries,
     ) -> Result<(), KubernetesError> {
-        if inputs.secret.is_none() && member.object.spec.restores.is_some() && self.enables_authentication() {
+        if inputs.secret.is_none() && member.object.spec.restores.is_some() {
             let names = inputs.sources.client.administrators(self.cluster.spec.join().is_some());
             entries.insert(ADMINISTRATORS.to_owned(), Some(json!(names).to_string()));
         }

@@ -160,17 +160,6 @@ impl Secrets {
         name: &str,
         owner: &OwnerReference,
     ) -> Result<(), CallError> {
-        self.adopt_from(None, cluster, name, Some(owner)).await
-    }
-
-    /// Like [`Self::adopt`]. With `from`, also skips a Secret whose label names any other cluster UID.
-    pub(crate) async fn adopt_from(
-        &self,
-        from: Option<&str>,
-        cluster: &EtcdCluster,
-        name: &str,
-        owner: Option<&OwnerReference>,
-    ) -> Result<(), CallError> {
         let namespace = cluster.namespace().unwrap_or_default();
         let uid = cluster.uid().unwrap_or_default();
         let Some(secret) = self.get_recent(&namespace, name).await? else {
@@ -178,13 +167,22 @@ impl Secrets {
         };
 
         let is_left_behind = secret.identity.cluster == cluster.metadata.name && !is_owned(&secret, &uid);
-        let has_other_owner =
-            secret.owner.is_some() && secret.owner.as_ref() != owner.map(|owner| &owner.uid);
-        let is_intended = from.is_none() || from == secret.cluster_uid.as_deref();
-        if is_left_behind && is_intended && !has_other_owner {
-            self.set_owner(&secret.identity, &uid, owner).await?;
+        let has_other_owner = secret.owner.as_ref().is_some_and(|current| *current != owner.uid);
+        if is_left_behind && !has_other_owner {
+            self.set_owner(&secret.identity, &uid, Some(owner)).await?;
         }
         Ok(())
+    }
+
+    /// Gives an ownerless Secret to a new cluster. `from` is the value of [`labels::INHERITED_FROM`].
+    pub(crate) async fn inherit(
+        &self,
+        secret: &Identity,
+        cluster: &EtcdCluster,
+        from: &str,
+    ) -> Result<(), CallError> {
+        let result = self.writer.inherit_secret(secret, cluster, from).await;
+        self.cache_write(secret.key(), result)
     }
 
     /// Sets a Secret's cluster UID label, and sets or removes its owner reference.

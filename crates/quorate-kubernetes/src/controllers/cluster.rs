@@ -26,7 +26,7 @@ use crate::{
     api_server::cluster::cluster_fingerprint,
     cache::store::Key,
     error::KubernetesError,
-    events::{EventRecorder, EventSender},
+    events::{EventDraft, EventRecorder, EventSender, Kind},
     platform::cluster::{KubernetesPlatform, Shared},
 };
 
@@ -299,6 +299,12 @@ impl Driver<KubernetesPlatform> for TaskDriver {
         if self.resynced_at.elapsed() >= MEMBER_RESYNC && !platform.skips_secrets() {
             self.resynced_at = Instant::now();
             self.task.controller.enqueue_members(&self.task.key);
+        }
+
+        for (reason, note) in std::mem::take(&mut *platform.pending_events.lock()) {
+            let draft =
+                EventDraft { kind: Kind::Normal, reason: reason.into(), note, action: "Inherit".into() };
+            self.task.controller.events.send(&self.task.regarding(), draft);
         }
 
         let before = self.before.take();

@@ -9,9 +9,12 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
-use quorate_backup::pod::{
-    REFUSED,
-    credentials::{Question, Receiver},
+use quorate_backup::{
+    SourceCredentials,
+    pod::{
+        REFUSED,
+        credentials::{Question, Receiver},
+    },
 };
 use quorate_plan::{Desired, MemberName, Transport, configuration};
 use tracing::warn;
@@ -54,6 +57,10 @@ pub(super) struct QueryContext<'a> {
 pub(super) struct CredentialsFetch {
     pub query: BackupQuery,
     pub receiver: Receiver,
+    /// What the Pods have sent. It is kept until the cluster has members.
+    pub answer: Option<SourceCredentials>,
+    /// Whether a former cluster's data was left when the question was asked. The user may take long to delete that.
+    pub had_former_data: bool,
     /// Why the cluster has to wait, or `None` once the credentials are in place.
     pub waiting: Option<String>,
 }

@@ -187,6 +187,8 @@ pub(crate) struct KubernetesPlatform {
     pub(super) password: Mutex<Option<Option<Password>>>,
     /// The progress of reading the credentials from the backup that a new cluster starts from.
     pub(super) backup_credentials: Mutex<Option<Box<CredentialsFetch>>>,
+    /// The reasons and notes of the Events about inherited credentials that have yet to be sent.
+    pub(crate) pending_events: Mutex<Vec<(&'static str, String)>>,
     /// The progress of reading how far the backups reach, before PVCs are adopted.
     pub(super) backup_revision: Mutex<Option<Box<RevisionFetch>>>,
     /// The passwords of the users that have `spec.password`, as of the last observation.
@@ -221,6 +223,7 @@ impl KubernetesPlatform {
             credentials: OperatorCredentials::default(),
             password: Mutex::default(),
             backup_credentials: Mutex::default(),
+            pending_events: Mutex::default(),
             backup_revision: Mutex::default(),
             user_passwords: Mutex::default(),
             in_place: InPlaceUpdates::default(),

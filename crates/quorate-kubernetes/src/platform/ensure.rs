@@ -8,7 +8,7 @@ use quorate_plan::{Desired, SpecProblem, transport::Listen};
 
 use super::{
     backup_query::QueryContext, cluster::KubernetesPlatform, desired::sources, effective::EffectiveCluster,
-    formed::formed, parsed::ParsedCluster, velero,
+    formed::formed, inheritance::awaits_data, parsed::ParsedCluster, velero,
 };
 use crate::{
     cache::{cached::MemberView, watch::Stores},
@@ -41,6 +41,7 @@ impl KubernetesPlatform {
 
         let is_new = formed(&cluster).is_none() && velero::evidence::former_cluster(&cluster).is_none();
         if cluster.spec.join().is_some() && is_new && self.objects.members().is_empty() {
+            Box::pin(self.inherit_for_join(&cluster)).await?;
             match Box::pin(self.begin_join(&cluster)).await {
                 Err(KubernetesError::Join(reason)) => {
                     return Ok(vec![SpecProblem::not_applied(format!("spec.bootstrap.join: {reason}"))]);
@@ -51,7 +52,6 @@ impl KubernetesPlatform {
 
         let effective = EffectiveCluster::from_cache(&self.objects)?;
         let cluster = Arc::clone(&effective.cluster);
-        Box::pin(self.settle_former_secrets(&cluster)).await?;
 
         let Stores { services, budgets, .. } = &*self.objects.writer.stores;
         ensure(&self.objects, services, &render::peer_service(&cluster)).await?;
@@ -60,7 +60,7 @@ impl KubernetesPlatform {
         let members = [self.objects.members(), self.objects.orphaned_members()].concat();
         let parsed = ParsedCluster::new(&self.objects, effective)?;
         let desired = &parsed.desired;
-        Box::pin(self.ensure_backup_queries(&cluster, desired)).await;
+        Box::pin(self.prepare_first_members(&cluster, desired)).await?;
 
         let voters = members.iter().filter(|member| member.votes()).count();
         let budget = if self.must_block_evictions(&parsed, &members) {
@@ -99,12 +99,17 @@ impl KubernetesPlatform {
         Ok(problems)
     }
 
-    async fn ensure_backup_queries(&self, cluster: &EtcdCluster, desired: &Desired) {
+    async fn prepare_first_members(
+        &self,
+        cluster: &EtcdCluster,
+        desired: &Desired,
+    ) -> Result<(), KubernetesError> {
         let context = self.shared.render_context(&self.objects.namespace);
         let asker = QueryContext { objects: &self.objects, cluster, desired, context };
 
-        self.ensure_backup_credentials(&asker).await;
+        self.inherit_credentials(&asker).await?;
         self.ensure_backup_revision(&asker).await;
+        Ok(())
     }
 
     fn must_block_evictions(&self, parsed: &ParsedCluster, members: &[Arc<MemberView>]) -> bool {
@@ -162,7 +167,9 @@ impl KubernetesPlatform {
 
         let desired = Desired { users: Box::pin(self.desired_users(cluster)).await, ..desired.clone() };
         let known = self.password.lock().clone().flatten();
-        if known.is_some() || desired.needs_password() {
+        // Restored data may have authentication enabled, whatever the spec says.
+        let is_restoring = awaits_data(cluster) && render::first_data(cluster).is_some();
+        if known.is_some() || desired.needs_password() || (is_restoring && !desired.knows_clients()) {
             let password = self.shared.certificates(cluster).ensure_password(known).await?;
             *self.password.lock() = Some(Some(password));
         }

@@ -1,16 +1,14 @@
 //! Keeps the Secrets that make up a cluster's TLS identity for as long as its data is kept.
 //!
 //! While the PVCs would outlive the EtcdCluster, these Secrets have no owner either. A later cluster of the same name
-//! adopts them together with the data, or deletes them if no data is left.
+//! [inherits](super::inheritance) them, or sets them aside.
 
 use std::sync::Arc;
 
 use quorate_api::EtcdCluster;
-use quorate_backup::pod::FROM_BACKUP;
 use quorate_plan::{Desired, Side};
-use tracing::info;
 
-use super::{cluster::KubernetesPlatform, formed::formed, velero};
+use super::{cluster::KubernetesPlatform, formed::formed};
 use crate::{
     cache::cached::PvcView,
     certificates::SecretView,
@@ -44,73 +42,6 @@ fn keeps_data(cluster: &EtcdCluster, pvcs: &[Arc<PvcView>]) -> bool {
 }
 
 impl KubernetesPlatform {
-    /// Adopts or deletes the Secrets that a former cluster of the same name left behind.
-    pub(super) async fn settle_former_secrets(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
-        if formed(cluster).is_some() {
-            return Ok(());
-        }
-
-        let restored = velero::evidence::former_cluster(cluster);
-        if restored.is_none() {
-            self.delete_unused_secrets().await?;
-        }
-
-        if cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt) {
-            self.adopt_secrets(cluster, None).await?;
-        } else if let Some(former) = restored
-            && velero::adopts(&self.objects, cluster)
-        {
-            self.adopt_secrets(cluster, Some(former.uid)).await?;
-        }
-        Ok(())
-    }
-
-    /// With `from`, adopts only the Secrets of the cluster with that UID.
-    async fn adopt_secrets(&self, cluster: &EtcdCluster, from: Option<&str>) -> Result<(), CallError> {
-        let owner = (!keeps_data(cluster, &self.objects.pvcs())).then(|| render::owner(cluster));
-        for name in secret_names(&self.objects.name, Side::ALL) {
-            self.shared.secrets.adopt_from(from, cluster, &name, owner.as_ref()).await?;
-        }
-        Ok(())
-    }
-
-    /// Deletes the Secrets of a former cluster of which no data is left, so that its clients have no access to the new one.
-    async fn delete_unused_secrets(&self) -> Result<(), CallError> {
-        let objects = &self.objects;
-        let namespace = &objects.namespace;
-        let cluster = &objects.name;
-
-        // Members with an emptyDir have data without a PVC.
-        let pods = objects.writer.stores.pods.for_cluster(namespace, cluster);
-        let has_members = !objects.members().is_empty()
-            || !objects.orphaned_members().is_empty()
-            || pods.iter().any(|pod| velero::is_ownerless(pod));
-        if has_members || objects.pvcs().iter().any(|pvc| !objects.is_vanishing(pvc)) {
-            return Ok(());
-        }
-
-        let mut secrets = self.read_secrets(Side::ALL).await?;
-        secrets.retain(|secret| {
-            let is_of_former = secret
-                .cluster_uid
-                .as_ref()
-                .is_some_and(|uid| *uid != objects.uid && uid != FROM_BACKUP);
-            is_of_former && secret.owner.is_none() && secret.identity.cluster.as_ref() == Some(cluster)
-        });
-        // The keys cannot be recreated, so the cache is not proof enough.
-        if secrets.is_empty()
-            || !objects.writer.pvc_names(namespace, labels::CLUSTER, cluster).await?.is_empty()
-        {
-            return Ok(());
-        }
-
-        for secret in secrets {
-            self.shared.secrets.delete(&secret.identity).await?;
-            info!(secret = secret.identity.name, "deleted a Secret of a former cluster whose PVCs are gone");
-        }
-        Ok(())
-    }
-
     /// Makes the Secrets follow `spec.deletionPolicy`, as the PVCs do.
     pub(super) async fn ensure_secret_owners(
         &self,
@@ -118,8 +49,8 @@ impl KubernetesPlatform {
         desired: &Desired,
     ) -> Result<(), KubernetesError> {
         let is_kept = keeps_data(cluster, &self.objects.pvcs());
-        // The Secrets are released just before the cluster is recorded as formed. An interruption must not undo that.
-        if !is_kept && formed(cluster).is_none() && !render::deletes_pvcs_with(cluster) {
+        // A cluster that never forms must not take inherited keys with it, nor those that it has just released.
+        if !is_kept && formed(cluster).is_none() {
             return Ok(());
         }
         Ok(self.set_secrets_kept(cluster, desired, is_kept).await?)

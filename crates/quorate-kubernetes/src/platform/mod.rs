@@ -1,8 +1,8 @@
 //! The Kubernetes implementation of the reconciler's [`Platform`](quorate_reconciler::Platform).
 
 pub(crate) mod act;
-mod backup_credentials;
 mod backup_query;
+mod backup_version;
 pub(crate) mod cluster;
 mod desired;
 pub(crate) mod effective;
@@ -11,6 +11,7 @@ pub(crate) mod formed;
 mod former_data;
 pub(crate) mod guards;
 mod idle;
+mod inheritance;
 mod join;
 mod kept_secrets;
 pub(crate) mod member;

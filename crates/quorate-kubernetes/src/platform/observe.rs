@@ -10,13 +10,14 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
 use quorate_plan::{
-    Desired, MemberName, PeerDomain, PlatformKind, ProblemKind, Record, Scheme, backups::Backups, hosts::Host,
+    Desired, MemberName, PeerDomain, PlatformKind, ProblemKind, Record, Scheme, Sides, backups::Backups,
+    hosts::Host,
 };
 use quorate_reconciler::Observed;
 
 use super::{
-    cluster::KubernetesPlatform, formed::formed, observe_member::ObservedMember, parsed::ParsedCluster,
-    restore::successor,
+    cluster::KubernetesPlatform, formed::formed, inheritance, observe_member::ObservedMember,
+    parsed::ParsedCluster, restore::successor,
 };
 use crate::{
     cache::{
@@ -50,7 +51,7 @@ impl KubernetesPlatform {
         desired.report(ProblemKind::NotApplied, volumes.missing_class.clone());
 
         let certificates = self.shared.certificates(&cluster);
-        let tls = self.observe_certificates(&certificates, &desired, &members).await;
+        let mut tls = self.observe_certificates(&certificates, &desired, &members).await;
         desired.ca_changes = tls.ca_changes;
 
         if record.cluster_id.is_some() {
@@ -97,6 +98,7 @@ impl KubernetesPlatform {
         let snapshots = observations.iter().flat_map(|member| member.snapshots.clone()).collect();
         let restored = observations.iter().find_map(|member| member.restored.clone());
         let restored = restored.or_else(|| recorded_restore(&cluster));
+        let restored = restored.map(|message| inheritance::with_note(message, &parsed));
         let ready_by_kubelet = observations.iter().filter(|member| member.ready).map(name).collect();
         let first_starts = observations.iter().filter(|member| member.first_start).map(name).collect();
         let mut hosts = distinct_hosts(&observations);
@@ -123,6 +125,11 @@ impl KubernetesPlatform {
             desired.former = Box::pin(self.observe_former_cluster(&cluster)).await?;
             self.leftovers_of_earlier_cluster(&owned, &former, &members)
         };
+
+        // The Secrets of a former cluster are no problem while the backup has yet to decide about them.
+        if desired.awaited_credentials.is_some() && record.cluster_id.is_none() && orphaned.is_empty() {
+            tls.certificates = Sides::default();
+        }
 
         let successor = successor(&parsed, &members, &mut observed_members);
         let backups = self.backups(&record);

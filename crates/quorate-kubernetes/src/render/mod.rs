@@ -59,7 +59,9 @@ pub(crate) use reserved::ignored_of_service;
 pub(crate) use restore::first_data;
 pub use restore::{RestoreRequest, lineage, succeeds};
 pub(crate) use restore::{last_restore, selection};
-pub(crate) use secret::{SecretData, certificate_names, client_secret, digest_key_secret, user_secret};
+pub(crate) use secret::{
+    SecretData, certificate_names, client_secret, digest_key_secret, former_secret, user_secret,
+};
 pub use secret::{authority_secret, client_urls, login_secret, member_secret};
 pub use service::{client_service, peer_service};
 pub(crate) use store_disk::{sharing_store, store_claim, store_label};

@@ -27,8 +27,28 @@ pub(crate) fn client_secret(cluster: &EtcdCluster, name: String, data: SecretDat
 /// Renders the Secret with the admin credentials. It has no owner, because the volumes and backups that need
 /// the password outlive the cluster.
 pub fn login_secret(cluster: &EtcdCluster, name: String, data: SecretData) -> Secret {
-    let metadata = ObjectMeta { name: Some(name), namespace: cluster.namespace(), ..ObjectMeta::default() };
+    let secret_labels = [(labels::CLUSTER, cluster.name_any()), (labels::CLUSTER_UID, meta::uid(cluster))];
+    let metadata = ObjectMeta {
+        name: Some(name),
+        namespace: cluster.namespace(),
+        labels: Some(secret_labels.map(|(label, value)| (label.to_owned(), value)).into()),
+        ..ObjectMeta::default()
+    };
     secret(metadata, "kubernetes.io/basic-auth", data)
+}
+
+/// Renders the copy of a Secret that a new cluster sets aside. Each version of the Secret has a copy with another name.
+pub(crate) fn former_secret(cluster: &str, secret: &Secret) -> Secret {
+    let mut suffix = meta::fingerprint(&(secret.uid(), secret.resource_version()));
+    suffix.truncate(8);
+
+    let metadata = ObjectMeta {
+        name: Some(format!("{}-former-{suffix}", secret.name_any())),
+        namespace: secret.namespace(),
+        labels: Some([(labels::FORMER_DATA_OF.to_owned(), cluster.to_owned())].into()),
+        ..ObjectMeta::default()
+    };
+    Secret { metadata, type_: secret.type_.clone(), data: secret.data.clone(), ..Secret::default() }
 }
 
 /// The entry of [`digest_key_secret`].

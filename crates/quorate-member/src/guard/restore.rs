@@ -124,7 +124,7 @@ fn describe_failure(error: &(dyn Error + 'static)) -> (ReasonCode, String, Durat
     (ReasonCode::Other, format!("cannot restore the backup: {error}; retrying"), RETRY_INTERVAL)
 }
 
-/// Describes how clients log in. Only a cluster that has used passwords has an admin password.
+/// Describes how clients log in.
 fn client_access(assignment: &Assignment) -> Result<ClientAccess, Box<dyn Error>> {
     let admin = work::password()?;
     let administrators = match files::read(&Path::new(CERTIFICATES).join(ADMINISTRATORS))? {
@@ -132,20 +132,24 @@ fn client_access(assignment: &Assignment) -> Result<ClientAccess, Box<dyn Error>
         None => Vec::new(),
     };
 
-    let access = ClientAccess {
+    let requires_auth = env::var_os(pod::REQUIRES_AUTH).is_some();
+    let mut access = ClientAccess {
         administrators,
         needs_admin: assignment.transport.client.listen != Listen::Tls,
-        uses_passwords: admin.is_some(),
+        uses_passwords: requires_auth && admin.is_some(),
         admin,
         ..ClientAccess::from_options(&assignment.options)
     };
-    if env::var_os(pod::REQUIRES_AUTH).is_none() {
-        return Ok(access);
-    }
 
     // With TLS, the operator has listed the names that its certificates have.
     let has_client_ca = assignment.transport.client.listen != Listen::Plain;
-    Ok(access.requiring_auth(has_client_ca))
+    if !has_client_ca {
+        access = access.with_default_administrators(false);
+    }
+    if requires_auth {
+        access = access.requiring_auth(has_client_ca);
+    }
+    Ok(access)
 }
 
 /// Returns the reports of the running members that this member is going to replace.

@@ -72,6 +72,10 @@ pub(super) fn replica_protection(replica: &Replica) -> Result<Protection, HostsE
                 replica.entries(side)
             }
         });
-        Ok(ClusterCredentials { authorities, password: replica.password.clone() })
+        Ok(ClusterCredentials {
+            authorities,
+            password: replica.password.clone(),
+            cluster_uid: Some(state.cluster.uid.clone()),
+        })
     })
 }

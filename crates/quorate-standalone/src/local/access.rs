@@ -57,7 +57,11 @@ impl BackupAccess for ClusterDir {
         let protection = protection(&record, record.uid.clone(), || {
             let read = |side| ClusterCredentials::read_authorities(&self.authorities(side));
             let authorities = Sides { peer: read(Side::Peer)?, client: read(Side::Client)? };
-            Ok(ClusterCredentials { authorities, password: read_password(self)? })
+            Ok(ClusterCredentials {
+                authorities,
+                password: read_password(self)?,
+                cluster_uid: Some(record.uid.clone()),
+            })
         })?;
 
         let path = self.digest_key();

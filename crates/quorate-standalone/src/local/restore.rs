@@ -17,16 +17,15 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_backup::{
-    ClientAccess, ClusterCredentials, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, raft_index,
+    ClientAccess, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, SourceCredentials,
+    inheritance::{Credential, Declared, NewCluster},
+    raft_index,
     timeline::{Lineage, Provenance},
 };
+use quorate_pki::Password;
 use quorate_plan::{
     Admission, ClusterState, ConfigurationRecord, MemberName, Peer, Policy, Record, Side, Sides, Step,
-    TrialError, World,
-    certificates::{Certificates, Source},
-    security,
-    seed::Seed,
-    server_only,
+    TrialError, World, certificates::Source, security, seed::Seed, server_only,
 };
 use quorate_reconciler::{Clients, Platform, Reconciler, StepError, observe_world};
 use quorate_util::files::{self, FileError};
@@ -40,6 +39,7 @@ use crate::supervisor::{
     binaries::Binaries,
     cluster_dir::ClusterDir,
     first_member,
+    leftovers::{self, Plan},
     observe::readable_members,
     own_files, ports, preparation,
     spec::tls_sources,
@@ -57,6 +57,8 @@ const REPLACED: [&str; 2] = ["members", "record.yaml"];
 pub struct Request<'a> {
     /// The source of the data.
     pub origin: &'a Origin,
+    /// What the user has declared about the restore.
+    pub declared: Declared,
     /// etcd and etcdutl of the cluster's version.
     pub programs: EtcdBinaries,
     /// All known etcd binaries.
@@ -105,15 +107,16 @@ pub(crate) async fn load(
     dir: &ClusterDir,
     record: &RecordFile,
     seed: &Seed,
-    Request { origin, programs: executables, binaries, first_port, highest_revision }: Request<'_>,
+    Request { origin, declared, programs: executables, binaries, first_port, highest_revision }: Request<'_>,
     on_progress: OnProgress<'_>,
 ) -> Result<(WorkDir, Restored), LoadError> {
     let (work, fresh) = prepare(dir, record)?;
 
-    let credentials = Box::pin(credentials_to_import(dir, record, origin)).await?;
-    if let Some(credentials) = &credentials {
-        import(dir, credentials).map_err(SupervisorError::from)?;
-    }
+    let plan = Box::pin(plan_credentials(dir, record, Some(origin), declared)).await?;
+    let credential_notes = match &plan {
+        Some(plan) => plan.apply(dir).map_err(SupervisorError::from)?,
+        None => Vec::new(),
+    };
 
     let platform = LocalPlatform::new(fresh, binaries, first_port);
     let mut reconciler = Reconciler::new(platform, Policy::default(), Arc::default(), None);
@@ -124,13 +127,24 @@ pub(crate) async fn load(
     let token = format!("{}-{name}", record.uid);
     let target = quorate_backup::Seed { name: &name, peer_url: &peer_url, token: &token, dir: &path };
     let highest_revision = highest_revision.max(record.restored.as_ref().map(|restored| restored.revision));
-    let clients = Box::pin(with_former_members(client_access(dir, record)?, dir));
+    let access = client_access(dir, record)?;
+    let admin_password = access.admin.clone();
+    let clients = Box::pin(with_former_members(access, dir));
+    if let Some(plan) = &plan {
+        plan.record_generated(dir).map_err(SupervisorError::from)?;
+    }
     let (mut restored, parent) = origin
         .restore(&executables, &target, highest_revision, clients, on_progress)
         .await?;
 
+    if restored.is_auth_enabled
+        && let Some(password) = &admin_password
+    {
+        store_missing_password(dir, password)?;
+    }
+
     restored.notes.extend(seed.note());
-    restored.notes.extend(credentials.as_ref().map(ClusterCredentials::note));
+    restored.notes.extend(credential_notes);
     restored.notes.extend(Lineage::replacing(record.record.cluster_id));
 
     let lineage = Provenance::for_restore(parent, record.record.cluster_id);
@@ -138,24 +152,33 @@ pub(crate) async fn load(
     Ok((work, restored))
 }
 
-/// Describes how clients log in. A new cluster without an admin password gets one, if it needs one.
+/// Describes how clients log in. A cluster without an admin password gets one, if it needs one. If only the data may
+/// turn out to need one, because it has authentication enabled, that password is not stored yet.
 fn client_access(dir: &ClusterDir, record: &RecordFile) -> Result<ClientAccess, SupervisorError> {
     let recorded = stored_configurations(dir)?.security;
     let desired = desired(dir, record, recorded, &Binaries::default(), Vec::new())?;
     let requires_auth = security::requires_auth(&desired, recorded);
     let admin = if desired.needs_password() || (requires_auth && !desired.knows_clients()) {
         Some(tls::ensure_password(dir)?)
-    } else {
+    } else if desired.knows_clients() {
         tls::read_password(dir)?
+    } else {
+        Some(tls::read_password(dir)?.unwrap_or_else(Password::generate))
     };
 
-    let access = ClientAccess::new(&desired, admin);
+    let was_migrated = record.record.join.is_some();
+    let access = ClientAccess::new(&desired, admin).with_default_administrators(was_migrated);
     if !requires_auth {
         return Ok(access);
     }
-
-    let was_migrated = record.record.join.is_some();
     Ok(access.requiring_auth(was_migrated))
+}
+
+fn store_missing_password(dir: &ClusterDir, password: &Password) -> Result<(), SupervisorError> {
+    if tls::read_password(dir)?.is_none() {
+        tls::store_password(dir, password)?;
+    }
+    Ok(())
 }
 
 /// Adds the raft indexes of the members that are being replaced, as far as they can be read.
@@ -216,64 +239,45 @@ pub(crate) fn binaries_of_members(dir: &ClusterDir) -> Binaries {
     binaries
 }
 
-/// Returns the credentials in the backup: all of them for a cluster that has never formed, and otherwise those that the
-/// cluster has lost together with a CA.
-async fn credentials_to_import(
+/// Decides what a cluster inherits with the data of `origin`, or if it starts empty. Returns `None` for a formed cluster
+/// that has its CAs, because that keeps all its credentials.
+pub(crate) async fn plan_credentials(
     dir: &ClusterDir,
     record: &RecordFile,
-    origin: &Origin,
-) -> Result<Option<ClusterCredentials>, LoadError> {
-    let read = async || origin.credentials(&record.name).await.map_err(RestoreError::from);
-    if record.record.cluster_id.is_none() {
-        return Ok(read().await?);
-    }
-
-    let lost_sides = sides_without_ca(dir, record).map_err(SupervisorError::from)?;
-    if lost_sides.is_empty() {
-        return Ok(None);
-    }
-    let Some(mut credentials) = read().await? else {
-        return Ok(None);
+    origin: Option<&Origin>,
+    declared: Declared,
+) -> Result<Option<Plan>, LoadError> {
+    let has_formed = record.record.cluster_id.is_some();
+    let read_directory = || {
+        let security = stored_configurations(dir)?.security;
+        let desired = desired(dir, record, security, &Binaries::default(), Vec::new())?;
+        let existing = if has_formed {
+            leftovers::in_use(dir)?
+        } else {
+            leftovers::existing(dir)?
+        };
+        Ok::<_, SupervisorError>((NewCluster::new(&record.name, declared, &desired), existing))
     };
+    let (cluster, existing) = read_directory()?;
 
-    for side in Side::ALL.into_iter().filter(|side| !lost_sides.contains(side)) {
-        credentials.authorities.get_mut(side).clear();
+    let lacks_ca = Side::ALL
+        .map(Credential::Ca)
+        .iter()
+        .any(|ca| cluster.needs.contains(ca) && !existing.contains_key(ca));
+    if has_formed && !lacks_ca {
+        return Ok(None);
     }
-    if tls::read_password(dir).map_err(SupervisorError::from)?.is_some() {
-        credentials.password = None;
-    }
 
-    let has_any = credentials != ClusterCredentials::default();
-    Ok(has_any.then_some(credentials))
-}
-
-/// Returns the sides that use TLS and have no CA.
-fn sides_without_ca(dir: &ClusterDir, record: &RecordFile) -> Result<Vec<Side>, FileError> {
-    let sources = current_sources(dir, record)?;
-
-    let mut sides = Vec::new();
-    for side in Side::ALL.into_iter().filter(|side| sources.get(*side).under_tls()) {
-        if tls::read_authorities(dir, side)?.observed() == Certificates::default() {
-            sides.push(side);
-        }
-    }
-    Ok(sides)
+    let source = match origin {
+        Some(origin) => origin.credentials().await.map_err(RestoreError::from)?,
+        None => SourceCredentials::NoData,
+    };
+    Ok(Some(Plan::new(&cluster, &source, &existing)))
 }
 
 fn current_sources(dir: &ClusterDir, record: &RecordFile) -> Result<Sides<Source>, FileError> {
     let members: Vec<_> = readable_members(dir)?.into_iter().map(|(_, file)| file.transport).collect();
     Ok(tls_sources(record, &members, stored_configurations(dir)?.security))
-}
-
-/// Stores the CAs and the admin password from a backup.
-fn import(dir: &ClusterDir, credentials: &ClusterCredentials) -> Result<(), FileError> {
-    for (side, entries) in credentials.sides() {
-        tls::mirror_authorities(dir, side, entries)?;
-    }
-    if let Some(password) = &credentials.password {
-        tls::import_password(dir, password)?;
-    }
-    Ok(())
 }
 
 /// Returns the `--port` that the cluster's members were created with, as far as their ports show it.

@@ -9,7 +9,7 @@ use quorate_util::files::{self, FileError};
 
 use super::restore;
 use crate::supervisor::{
-    SupervisorError, cluster_dir::ClusterDir, observe, own_files, state::RecordFile, tls, work_dir,
+    SupervisorError, cluster_dir::ClusterDir, leftovers, observe, own_files, state::RecordFile, tls, work_dir,
 };
 
 /// Creates the directory and the cluster record if they do not exist. A record that has not allocated a
@@ -88,12 +88,18 @@ pub(super) fn remove_partial_dirs(dir: &ClusterDir) -> Result<(), FileError> {
     Ok(())
 }
 
-/// Deletes the cluster's data, certificates and records. The manifest, the admin credentials and the user's files are kept.
-/// Call this only while no member is running.
+/// Deletes the cluster's data, certificates and records. The manifest and the user's files are kept, and so is the
+/// admin password, as a [leftover](leftovers). Call this only while no member is running.
 ///
 /// # Errors
 /// Returns an error if a file operation fails.
 pub fn wipe(dir: &ClusterDir) -> Result<(), FileError> {
+    let record = match files::read_yaml::<RecordFile>(&dir.record()) {
+        Err(FileError::Content { .. }) => None,
+        read => read?,
+    };
+    leftovers::record_password(dir, record.as_ref().map(|record| record.uid.as_str()))?;
+
     for path in
         [dir.restoring(), dir.restore_request(), dir.verifying(), work_dir::for_backups(&dir.verifying())]
     {

@@ -5,7 +5,7 @@
 
 use std::{fs, path::PathBuf};
 
-use quorate_backup::{EtcdBinaries, OnProgress, Origin, Restored, Salvaged, salvage};
+use quorate_backup::{EtcdBinaries, OnProgress, Origin, Restored, Salvaged, inheritance::Declared, salvage};
 use quorate_member::{damage::Inspection, newest_member_list};
 use quorate_plan::{
     Contents, EtcdVersion, Member, MemberName, Membership, World,
@@ -19,7 +19,8 @@ use quorate_plan::{
 use quorate_util::files::{self, FileError};
 
 use super::{
-    Announcement, Purpose, Result, etcd_binaries, expected_version, load_until_switch, locate, store_end,
+    Announcement, Purpose, Result, etcd_binaries, expected_version, load_until_switch, locate, preview_note,
+    store_end,
 };
 use crate::{
     access::ClusterAccess,
@@ -157,6 +158,21 @@ impl Cluster<'_> {
         Ok(seed.note())
     }
 
+    /// Returns the note on the credentials that [`Self::load`] would leave the cluster with.
+    pub async fn preview_credentials(&self, origin: &Origin, purpose: Purpose) -> Result<(String, String)> {
+        let plan =
+            restore::plan_credentials(self.dir, self.record, Some(origin), purpose.declared(self.record));
+        Ok(preview_note(Box::pin(plan).await?.as_ref()))
+    }
+
+    /// Sets the leftovers of a former cluster aside for one that starts empty. Returns notes if there were any.
+    pub async fn start_empty(&self) -> Result<Vec<(String, String)>> {
+        match Box::pin(restore::plan_credentials(self.dir, self.record, None, Declared::Nothing)).await? {
+            Some(plan) if !plan.inheritance.set_aside.is_empty() => Ok(plan.apply(self.dir)?),
+            _ => Ok(Vec::new()),
+        }
+    }
+
     async fn choose(&self, binaries: &Binaries) -> Result<(Seed, EtcdBinaries)> {
         let world = restore::observe_with_spec(self.dir, self.record).await?;
         let seed = Box::pin(restore::try_seed(self.dir, &world, binaries)).await?;
@@ -221,6 +237,7 @@ impl Cluster<'_> {
         let (seed, programs) = self.choose(&binaries).await?;
         let request = restore::Request {
             origin,
+            declared: purpose.declared(self.record),
             programs,
             binaries,
             first_port: self.first_port(),

@@ -9,7 +9,8 @@ pub mod on_hosts;
 
 use quorate_api::validate;
 use quorate_backup::{
-    EtcdBinaries, Origin, RestoreError, SalvageError, ToolError, store::StoreError, timeline::Intent,
+    EtcdBinaries, Origin, RestoreError, SalvageError, ToolError, inheritance::Declared, store::StoreError,
+    timeline::Intent,
 };
 use quorate_plan::{
     EtcdVersion, TrialError, World,
@@ -27,6 +28,7 @@ use crate::{
         SupervisorError,
         binaries::{Binaries, BinaryError},
         first_member,
+        leftovers::Plan,
         state::RecordFile,
     },
 };
@@ -43,6 +45,17 @@ pub enum Purpose {
 }
 
 impl Purpose {
+    /// Returns what is declared about a restore of the cluster with this record. A drill stays one when it is restored
+    /// in place.
+    pub fn declared(self, record: &RecordFile) -> Declared {
+        let is_drill = match self {
+            Self::Command(Some(Intent::Successor)) => return Declared::Supersede,
+            Self::Command(requested) => requested.or(record.provenance().intent) == Some(Intent::Drill),
+            Self::Bootstrap => record.spec.source().is_some_and(|from| from.drill),
+        };
+        if is_drill { Declared::Drill } else { Declared::Nothing }
+    }
+
     /// Adds the intent to the record of the restored cluster. `previous` is the intent of the restore before.
     fn declare(
         self,
@@ -113,6 +126,14 @@ pub enum RestorerError {
     /// The new member cannot be created.
     #[error(transparent)]
     Load(#[from] LoadError),
+}
+
+/// Returns the note on the credentials for the preview of a restore. Without a `plan`, they stay as they are.
+pub fn preview_note(plan: Option<&Plan>) -> (String, String) {
+    match plan {
+        Some(plan) => plan.inheritance.note(),
+        None => ("clients".to_owned(), "keep their credentials; the cluster is restored in place".to_owned()),
+    }
 }
 
 /// Returns the cluster's desired etcd version.

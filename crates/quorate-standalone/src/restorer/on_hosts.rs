@@ -20,14 +20,16 @@ use quorate_plan::{
 };
 use tokio::sync::OnceCell;
 
-use super::{Announcement, Purpose, Result, expected_version, load_until_switch, locate, store_end};
+use super::{
+    Announcement, Purpose, Result, expected_version, load_until_switch, locate, preview_note, store_end,
+};
 use crate::{
     backups::query::StoreQuery,
     hosts::{
         admin::{Admin, History, losses},
         stored_state::{HostEntry, Replica},
     },
-    supervisor::{binaries::Binaries, work_dir::WorkDir},
+    supervisor::{binaries::Binaries, leftovers::Plan, work_dir::WorkDir},
 };
 
 /// A cluster whose data is to be replaced. Its methods fail if an agent fails, a binary is missing, or the planner
@@ -41,6 +43,8 @@ pub struct Cluster<'a> {
     etcd: &'a [PathBuf],
     first_observation: OnceCell<Box<World>>,
     has_uploaded: Cell<bool>,
+    /// The notes on the credentials, if the cluster has already inherited them.
+    inherited: Option<Vec<(String, String)>>,
 }
 
 /// The new data of a cluster.
@@ -64,7 +68,36 @@ pub struct Loaded {
 impl<'a> Cluster<'a> {
     /// Creates a handle without contacting any agent. `etcd` holds the binaries from `--etcd`.
     pub fn new(admin: &'a Admin, replica: Replica, etcd: &'a [PathBuf]) -> Self {
-        Self { admin, replica, etcd, first_observation: OnceCell::new(), has_uploaded: Cell::new(false) }
+        Self {
+            admin,
+            replica,
+            etcd,
+            first_observation: OnceCell::new(),
+            has_uploaded: Cell::new(false),
+            inherited: None,
+        }
+    }
+
+    /// Records that the cluster has inherited its credentials, with the notes of [`Admin::inherit`].
+    #[must_use]
+    pub fn having_inherited(self, notes: Vec<(String, String)>) -> Self {
+        Self { inherited: Some(notes), ..self }
+    }
+
+    /// Returns the note on the credentials that [`Self::load`] would leave the cluster with.
+    pub async fn preview_credentials(&self, origin: &Origin, purpose: Purpose) -> Result<(String, String)> {
+        Ok(preview_note(self.plan_credentials(origin, purpose).await?.as_ref()))
+    }
+
+    /// Returns `None` for a formed cluster, which keeps its credentials.
+    async fn plan_credentials(&self, origin: &Origin, purpose: Purpose) -> Result<Option<Plan>> {
+        let record = &self.replica.state.cluster;
+        if record.record.cluster_id.is_some() {
+            return Ok(None);
+        }
+
+        let source = origin.credentials().await?;
+        Ok(Some(self.admin.plan_credentials(&self.replica, &source, purpose.declared(record))?))
     }
 
     /// Returns the cluster as the command first observed it. Fails if an agent is too old, because its member would
@@ -182,7 +215,7 @@ impl<'a> Cluster<'a> {
         on_progress: OnProgress<'_>,
     ) -> Result<Loaded> {
         let (seed, has_own_store) =
-            tokio::join!(Box::pin(self.create_seed(data, on_progress)), self.has_own_store());
+            tokio::join!(Box::pin(self.create_seed(data, purpose, on_progress)), self.has_own_store());
         let (host, mut replica, restored) = seed?;
 
         let previous = self.replica.state.cluster.lineage.and_then(|old| old.intent);
@@ -211,6 +244,7 @@ impl<'a> Cluster<'a> {
     async fn create_seed(
         &self,
         data: &Data,
+        purpose: Purpose,
         on_progress: OnProgress<'_>,
     ) -> Result<(HostEntry, Replica, Restored)> {
         let admin = self.admin;
@@ -227,7 +261,8 @@ impl<'a> Cluster<'a> {
             }
             Data::Backup(origin) => {
                 admin.renew_agents(&mut replica).await;
-                let (host, seed, mut history) = self.upload_backup(&mut replica, origin, on_progress).await?;
+                let (host, seed, mut history) =
+                    self.upload_backup(&mut replica, origin, purpose, on_progress).await?;
 
                 // The cluster may have kept serving.
                 let world = Box::new(Box::pin(admin.observe(&replica)).await?);
@@ -241,11 +276,12 @@ impl<'a> Cluster<'a> {
         Ok((host, replica, restored))
     }
 
-    /// Fetches a backup and sends it to a host. A cluster that has never formed gets the credentials in the backup.
+    /// Fetches a backup and sends it to a host. A cluster that has never formed inherits its credentials.
     async fn upload_backup(
         &self,
         replica: &mut Replica,
         origin: &Origin,
+        purpose: Purpose,
         on_progress: OnProgress<'_>,
     ) -> Result<(HostEntry, Seed, History)> {
         let admin = self.admin;
@@ -255,10 +291,10 @@ impl<'a> Cluster<'a> {
         let Fetched { file, mut notes, newest, parent, raft_index } =
             origin.fetch(&binaries, work.path(), on_progress).await?;
 
-        if replica.state.cluster.record.cluster_id.is_none()
-            && let Some(credentials) = origin.credentials(&replica.state.cluster.name).await?
-        {
-            notes.push(admin.import(replica, credentials)?.note());
+        if let Some(inherited) = &self.inherited {
+            notes.extend_from_slice(inherited);
+        } else if let Some(plan) = self.plan_credentials(origin, purpose).await? {
+            notes.extend(admin.inherit(replica, plan)?);
         }
 
         self.has_uploaded.set(true);

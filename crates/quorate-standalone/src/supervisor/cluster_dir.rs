@@ -123,6 +123,11 @@ impl ClusterDir {
         self.root.join("login")
     }
 
+    /// Returns the path of the file that lists the credentials that the user has not supplied.
+    pub(crate) fn leftovers(&self) -> PathBuf {
+        self.root.join("leftovers.yaml")
+    }
+
     /// Returns the path of the passwords and file names that were accepted with the users.
     pub(crate) fn logins(&self) -> PathBuf {
         self.root.join("logins.yaml")

@@ -20,6 +20,7 @@ mod error;
 mod failures;
 pub mod first_member;
 mod launch;
+pub mod leftovers;
 pub mod lock;
 pub(crate) mod log_tail;
 pub mod logins;

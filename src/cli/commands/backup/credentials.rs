@@ -71,13 +71,15 @@ pub(crate) async fn run(args: &CredentialsArgs) -> Result<(), CommandError> {
     let origin = select(&from, name, None, (None, None))
         .await?
         .ok_or_else(|| CommandError::failed("no backups found"))?;
-    let credentials = origin.credentials(name).await.map_err(store_error)?.ok_or_else(|| {
+    let source = origin.credentials().await.map_err(store_error)?;
+    let credentials = source.credentials();
+    if credentials.fingerprints().is_empty() {
         let message = format!(
-            "no credentials found in {origin}; a backup has them only if \
+            "no credentials found in {origin}; they are read from the newest backup, which has them only if \
              spec.backup.encryption.includeCredentials was true when it was taken"
         );
-        CommandError::new(ExitCode::NotFound, message)
-    })?;
+        return Err(CommandError::new(ExitCode::NotFound, message));
+    }
 
     let secrets = secrets(name, &credentials);
     if args.output == SecretsFormat::Json {

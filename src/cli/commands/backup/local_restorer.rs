@@ -113,17 +113,19 @@ impl Restorer for LocalRestorer<'_> {
         Ok((Data::Ready(origin), description))
     }
 
-    async fn preview(&self, data: Data, _: Deadline) -> Result<(), CommandError> {
+    async fn preview(&self, data: Data, purpose: Purpose, _: Deadline) -> Result<(), CommandError> {
         let Data::Ready(origin) = data else {
             return Ok(());
         };
 
         let record = cluster_dir::preview(&self.dir, &self.desired, self.file, &self.args.etcd).await?;
-        let note = cluster(&self.dir, &record, self.args).check_member().await?;
+        let cluster = cluster(&self.dir, &record, self.args);
+        let mut notes = Vec::from_iter(cluster.check_member().await?);
         check_not_paused(record.spec.paused)?;
+        notes.push(cluster.preview_credentials(&origin, purpose).await?);
 
         preview::run(origin, &record.spec, (record.record.cluster_id, last_revision(&self.dir))).await?;
-        print_notes(note.as_slice())
+        print_notes(&notes)
     }
 
     async fn recovery_inputs(&mut self, named: Option<&str>) -> Result<RecoveryInputs<Data>, CommandError> {

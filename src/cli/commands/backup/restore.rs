@@ -66,11 +66,13 @@ pub(crate) struct RestoreArgs {
     /// The timeline to restore, as `quorate backup list` shows it. Defaults to the cluster's own history.
     #[arg(long, value_name = "ID")]
     timeline: Option<TimelineId>,
-    /// Mark the restore as a drill, so that a later restore ignores the backups of the restored cluster.
+    /// Mark the restore as a drill, so that a later restore ignores the backups of the restored cluster. A drill never
+    /// gets the credentials in the backup.
     #[arg(long, conflicts_with = "prefix")]
     drill: bool,
     /// Declare that a new cluster takes the place of the lost cluster of the same name, so that a later restore uses
-    /// the new cluster's backups. A restore in place does so by default, unless the cluster is a drill or a copy.
+    /// the new cluster's backups. A restore in place does so by default, unless the cluster is a drill or a copy. With
+    /// this flag, a cluster with another name also gets the credentials in the backup.
     #[arg(long, conflicts_with_all = ["prefix", "drill"])]
     supersede: bool,
     /// The manifest of the restored cluster (not on Kubernetes). The cluster may be new, or exist while no
@@ -235,7 +237,7 @@ pub(crate) async fn run(mut cluster: impl Restorer, args: &RestoreArgs) -> Resul
     }
 
     if args.prefix.dry_run {
-        Box::pin(cluster.preview(data, Deadline::after(args.timeout))).await?;
+        Box::pin(cluster.preview(data, purpose, Deadline::after(args.timeout))).await?;
         if let Some(current_data) = subject.current_data {
             print_notes(&[("old data".to_owned(), current_data.to_owned())])?;
         }

@@ -10,6 +10,7 @@ use quorate_api::{
         hosts::{self, HostSettings, HostSpec},
     },
 };
+use quorate_backup::SourceCredentials;
 use quorate_join::Access;
 use quorate_pki::Password;
 use quorate_plan::Side;
@@ -107,30 +108,43 @@ impl Creation<'_> {
         replica.import_cas(&access, Timestamp::now())?;
         check_issuers(&replica, &NewCas::default(), hosts, &manifest.spec)?;
 
+        let source = match &origin {
+            Some(origin) => origin.credentials().await?,
+            None => SourceCredentials::NoData,
+        };
+        let plan =
+            self.admin()
+                .plan_credentials(&replica, &source, purpose.declared(&replica.state.cluster))?;
+        let is_reported = origin.is_some() || !plan.inheritance.set_aside.is_empty();
+
         self.announce("creating", hosts).await?;
         if self.dry_run {
             if let Some(origin) = origin {
                 preview::run(origin, &manifest.spec, (None, None)).await?;
+            }
+            if is_reported {
+                restore::print_notes(&[plan.inheritance.note()])?;
             }
             return self.install(hosts, &replica.state.cluster).await.map(drop);
         }
 
         replica.state.hosts = self.install(hosts, &replica.state.cluster).await?;
         // The users' passwords are sealed with the admin password, which the backup may replace.
-        if let Some(origin) = &origin
-            && let Some(credentials) = origin.credentials(&manifest.name).await?
-        {
-            self.admin().import(&mut replica, credentials)?;
-        }
+        let notes = self.admin().inherit(&mut replica, plan)?;
         self.prepare(&mut replica).await?;
 
         match origin {
             Some(origin) => {
-                let cluster = Cluster::new(self.admin(), replica, self.etcd);
+                let cluster = Cluster::new(self.admin(), replica, self.etcd).having_inherited(notes);
                 let restorer = HostsRestorer { cluster, bootstrap: None };
                 restorer.replace(Data::Backup(origin), purpose, deadline).await
             }
-            None => self.bootstrap(&replica).await,
+            None => {
+                if is_reported {
+                    restore::print_notes(&notes)?;
+                }
+                self.bootstrap(&replica).await
+            }
         }
     }
 

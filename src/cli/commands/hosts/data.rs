@@ -84,16 +84,18 @@ impl Restorer for HostsRestorer<'_> {
         Ok((Data::Backup(origin), description))
     }
 
-    async fn preview(&self, data: Data, _: Deadline) -> Result<(), CommandError> {
+    async fn preview(&self, data: Data, purpose: Purpose, _: Deadline) -> Result<(), CommandError> {
         let Data::Backup(origin) = data else {
             return Ok(());
         };
 
-        let note = self.cluster.check_member().await?;
+        let mut notes = Vec::from_iter(self.cluster.check_member().await?);
+        notes.push(self.cluster.preview_credentials(&origin, purpose).await?);
+
         let cluster_id = self.cluster.replica.state.cluster.record.cluster_id;
         let revision = self.cluster.revision().await?;
         preview::run(origin, &self.cluster.replica.state.cluster.spec, (cluster_id, revision)).await?;
-        restore::print_notes(note.as_slice())
+        restore::print_notes(&notes)
     }
 
     async fn recovery_inputs(&mut self, named: Option<&str>) -> Result<RecoveryInputs<Data>, CommandError> {

@@ -18,7 +18,7 @@ use quorate_plan::{
     recovery::{RecoveryInputs, choose},
     status::{ClusterStatus, ConditionType},
 };
-use quorate_standalone::restorer::Purpose;
+use quorate_standalone::restorer::{Purpose, preview_note};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -29,7 +29,7 @@ use crate::cli::{
         restorer::{Restorer, Subject, check_not_paused},
         wait::not_in_effect,
     },
-    commands::backup::identity::check_for_pod,
+    commands::backup::{identity::check_for_pod, restore::print_notes},
     ui::{
         exit::{self, CommandError, ExitCode},
         progress::Progress,
@@ -202,9 +202,14 @@ impl Restorer for KubernetesRestorer {
         Ok((from, text))
     }
 
-    async fn preview(&self, from: BackupSource, deadline: Deadline) -> Result<(), CommandError> {
+    async fn preview(&self, from: BackupSource, _: Purpose, deadline: Deadline) -> Result<(), CommandError> {
         let Some(member) = from.store.claim_name.as_deref().filter(|pvc| self.is_member_volume(pvc)) else {
-            return preview_restore(&self.server, &self.cluster, from, deadline).await;
+            preview_restore(&self.server, &self.cluster, from, deadline).await?;
+            // A cluster that has not formed reports what it inherits in its status.
+            if self.status.cluster_id.is_some() {
+                print_notes(&[preview_note(None)])?;
+            }
+            return Ok(());
         };
 
         // The operator takes this request for a recovery.

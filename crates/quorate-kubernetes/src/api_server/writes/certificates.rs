@@ -7,6 +7,7 @@ use kube::{
     ResourceExt,
     api::{DeleteParams, Patch, PatchParams, Preconditions},
 };
+use quorate_api::EtcdCluster;
 use quorate_pki::Entries;
 use serde_json::json;
 
@@ -78,6 +79,28 @@ impl ApiWriter {
         };
         let metadata =
             json!({ "resourceVersion": version, "labels": labels, "ownerReferences": owner.as_slice() });
+        self.patch(secret, json!({ "metadata": metadata })).await
+    }
+
+    /// Labels an ownerless Secret as that of a cluster, and records where it came from. Fails if the Secret changed after
+    /// it was read.
+    pub(crate) async fn inherit_secret(
+        &self,
+        secret: &Identity,
+        cluster: &EtcdCluster,
+        from: &str,
+    ) -> Result<Secret> {
+        let labels = json!({
+            labels::CLUSTER: cluster.name_any(),
+            labels::CLUSTER_UID: cluster.uid(),
+            labels::APP_INSTANCE: null,
+            labels::FORMER_DATA_OF: null,
+        });
+        let metadata = json!({
+            "resourceVersion": secret.version.to_string(),
+            "labels": labels,
+            "annotations": { labels::INHERITED_FROM: from },
+        });
         self.patch(secret, json!({ "metadata": metadata })).await
     }
 

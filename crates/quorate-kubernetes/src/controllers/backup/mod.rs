@@ -3,7 +3,6 @@
 
 mod caches;
 mod check;
-mod credentials;
 mod liveness;
 mod pod;
 mod policy;

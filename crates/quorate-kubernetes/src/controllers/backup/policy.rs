@@ -28,7 +28,6 @@ use tracing::info;
 use super::{
     caches::{Caches, WorkerView, is_managed, is_owned_by, published_id},
     check::{Causes, Checks, Subject, is_same_location},
-    credentials,
     recorder::{self, Recorders},
     schedule::{expired, next, superseded},
     slots::{Progress, Slots},
@@ -109,10 +108,9 @@ impl<'p> Policies<'p> {
             return true;
         }
 
-        let has_pods = [recorders, workers]
+        [recorders, workers]
             .iter()
-            .any(|pods| !pods.for_cluster(&key.namespace, &key.name).is_empty());
-        has_pods || credentials::are_awaited(&cluster)
+            .any(|pods| !pods.for_cluster(&key.namespace, &key.name).is_empty())
     }
 
     /// Returns whether a cluster is idle, and has no recorder, no backup to retry and no store check due.
@@ -211,9 +209,6 @@ impl<'p> Policies<'p> {
             let finished_pod = previous_pod.filter(|name| Some(name) != running_pod.as_ref());
             self.delete_unused_pods(&key, &cluster, finished_pod).await?;
             self.publish_image(&cluster).await?;
-            if credentials::are_awaited(&cluster) {
-                credentials::adopt(self.caches.shared, &cluster).await?;
-            }
         }
 
         Ok(None)

@@ -51,7 +51,10 @@ use super::{
 };
 use crate::{
     error::{HostsError, Result},
-    supervisor::tls::{UserFiles, ensure_password, import_password, remove_certificates, renew_client_leaf},
+    supervisor::{
+        leftovers,
+        tls::{UserFiles, ensure_password, import_password, remove_certificates, renew_client_leaf},
+    },
 };
 
 /// How long a command waits for a leading agent: etcd has to elect a leader, and then the lease of the
@@ -210,6 +213,10 @@ impl Admin {
         }
         if let Some(password) = &replica.password {
             import_password(&self.dir, password)?;
+            // All hosts may be lost without a wipe. A directory that is read-only can create no other cluster.
+            if let Err(error) = leftovers::record_password(&self.dir, None) {
+                tracing::debug!(%error, "failed to list the admin password as a leftover");
+            }
         }
 
         let authorities = replica.authorities(Side::Client);
@@ -326,6 +333,7 @@ impl Admin {
     /// Returns an error that lists the hosts on which the request failed.
     pub async fn wipe(&self, state: &StoredState) -> Result<()> {
         self.request_all(state, &Request::Wipe).await?;
+        leftovers::record_password(&self.dir, Some(&state.cluster.uid))?;
         self.forget_cluster()
     }
 

@@ -10,7 +10,8 @@ use std::{path::Path, time::Duration};
 use futures::future::join_all;
 use jiff::Timestamp;
 use quorate_backup::{
-    ClientAccess, ClusterCredentials, OnProgress, Restored,
+    ClientAccess, OnProgress, Restored, SourceCredentials,
+    inheritance::{Credential, Declared, NewCluster, Provider},
     timeline::{Branch, Lineage, Provenance},
 };
 use quorate_plan::{
@@ -35,8 +36,9 @@ use crate::{
         stored_state::{HostEntry, MemberEntry, Replica, StateVersion, StoredState, Uncommitted},
     },
     supervisor::{
+        leftovers::{self, Plan},
         state::Restore,
-        tls::{ensure_password, import_password},
+        tls::ensure_password,
     },
 };
 
@@ -106,29 +108,46 @@ impl Admin {
         }
     }
 
-    /// Gives a cluster that has never formed the admin password from its backup, and the CAs unless it has its own.
-    /// Returns what was used.
+    /// Decides what a cluster that has never formed inherits.
     ///
     /// # Errors
-    /// Returns an error if the password cannot be stored.
-    pub fn import(
+    /// Returns an error if the cluster state is invalid, or the directory cannot be read.
+    pub fn plan_credentials(
         &self,
-        replica: &mut Replica,
-        mut credentials: ClusterCredentials,
-    ) -> Result<ClusterCredentials> {
-        for side in Side::ALL.into_iter().filter(|side| replica.state.trusts_own_ca(*side)) {
-            credentials.authorities.get_mut(side).clear();
+        replica: &Replica,
+        source: &SourceCredentials,
+        declared: Declared,
+    ) -> Result<Plan> {
+        let state = &replica.state;
+        let cluster = NewCluster::new(&state.cluster.name, declared, &desired(state, &[])?);
+
+        // The CAs are on the hosts, and never in this directory.
+        let mut existing = leftovers::existing(&self.dir)?;
+        existing.retain(|credential, _| *credential == Credential::Password);
+        // The agents have sealed the users' passwords with it.
+        if replica.password.is_some() {
+            existing.values_mut().for_each(|password| password.provider = Provider::User);
         }
 
-        for (side, entries) in credentials.sides() {
+        Ok(Plan::new(&cluster, source, &existing))
+    }
+
+    /// Carries out a [plan](Self::plan_credentials), after which the directory has an admin password. Returns the notes
+    /// for the user.
+    ///
+    /// # Errors
+    /// Returns an error if the directory cannot be changed.
+    pub fn inherit(&self, replica: &mut Replica, mut plan: Plan) -> Result<Vec<(String, String)>> {
+        for (side, entries) in plan.taken.sides() {
             let changes = entries.into_iter().map(|(name, text)| (name, Some(text))).collect();
             replica.change_authorities(side, changes);
         }
-        if let Some(password) = &credentials.password {
-            import_password(&self.dir, password)?;
-        }
 
-        Ok(credentials)
+        plan.taken = plan.taken.only(&[Credential::Password]);
+        let notes = plan.apply(&self.dir)?;
+        ensure_password(&self.dir)?;
+        plan.record_generated(&self.dir)?;
+        Ok(notes)
     }
 
     /// Deletes what an unfinished restore has uploaded to the hosts that respond.
@@ -211,15 +230,17 @@ impl Admin {
             None => ensure_password(&self.dir)?,
         };
 
-        let access = ClientAccess::new(&world.desired, Some(admin_password)).with_reports(reports);
+        let trusts_foreign_ca = world.record.join.is_some() || replica.state.trusts_own_ca(Side::Client);
+        let mut access = ClientAccess::new(&world.desired, Some(admin_password))
+            .with_reports(reports)
+            .with_default_administrators(trusts_foreign_ca);
+        // Members that ask for no certificate identify the agents only by the password.
+        access.needs_admin |= replica.state.has_optional_client_certificates();
+
         if !security::requires_auth(&world.desired, world.configurations.security) {
             return Ok(access);
         }
-
-        let trusts_foreign_ca = world.record.join.is_some() || replica.state.trusts_own_ca(Side::Client);
-        // Members that ask for no certificate identify the agents only by the password.
-        let needs_admin = access.needs_admin || replica.state.has_optional_client_certificates();
-        Ok(ClientAccess { needs_admin, ..access }.requiring_auth(trusts_foreign_ca))
+        Ok(access.requiring_auth(trusts_foreign_ca))
     }
 
     /// Tells a host to create a seed member from its snapshot, and returns the cluster state to pass to [`Self::found`].

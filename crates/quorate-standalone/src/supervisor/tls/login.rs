@@ -1,6 +1,8 @@
 //! The cluster's admin password. `quorate down --wipe` keeps it in local mode, because the users in the
 //! cluster's backups depend on it.
 
+use std::path::PathBuf;
+
 use quorate_pki::Password;
 use quorate_plan::auth::ADMIN;
 use quorate_util::files::{self, FileError};
@@ -31,12 +33,29 @@ pub(crate) fn store_password(dir: &ClusterDir, password: &Password) -> Result<()
     set::write(&dir.login(), &[("username", ADMIN), ("password", password.reveal())])
 }
 
-/// Stores the admin password from a backup or from the agents. A different password is kept, because other backups
+/// Stores the admin password from the agents. A different password is kept, because other backups
 /// may depend on it.
 pub(crate) fn import_password(dir: &ClusterDir, password: &Password) -> Result<(), FileError> {
     if let Some(former) = read_password(dir)?.filter(|former| former != password) {
-        let file = dir.root().join(format!("replaced-password-{}", former.fingerprint()));
-        files::write_private(&file, former.reveal())?;
+        keep_copy(dir, &former)?;
     }
     store_password(dir, password)
+}
+
+/// Moves the admin password to another file, and returns the path of that file.
+pub(crate) fn set_password_aside(dir: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
+    let Some(password) = read_password(dir)? else {
+        return Ok(None);
+    };
+
+    let copy = keep_copy(dir, &password)?;
+    files::remove(&dir.login().join("password"))?;
+    set::remove(&dir.login())?;
+    Ok(Some(copy))
+}
+
+fn keep_copy(dir: &ClusterDir, password: &Password) -> Result<PathBuf, FileError> {
+    let file = dir.root().join(format!("replaced-password-{}", password.fingerprint()));
+    files::write_private(&file, password.reveal())?;
+    Ok(file)
 }

@@ -23,11 +23,11 @@ pub(super) use authorities::read_authority;
 pub(crate) use authorities::{change_authorities, mirror_authorities};
 pub(crate) use leaves::{Names, renew_client_leaf, usages};
 pub(super) use leaves::{
-    certificate_files, check_writable, client_leaf, identities, leaf, leaf_request, next_leaf, stored_leaf,
-    trust_bundle, verify_leaf, write_leaf, write_trust,
+    certificate_files, check_writable, client_leaf, leaf, leaf_request, next_leaf, operator_identity,
+    stored_leaf, trust_bundle, verify_leaf, write_leaf, write_trust,
 };
 pub use login::ensure_password;
-pub(crate) use login::{import_password, read_password, store_password};
+pub(crate) use login::{import_password, read_password, set_password_aside, store_password};
 pub(crate) use users::{UserFiles, has_user_files, read_user_files, remove_users, share_user_files};
 
 use std::path::PathBuf;
