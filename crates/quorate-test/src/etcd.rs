@@ -23,6 +23,25 @@ pub struct Binary {
     pub version: EtcdVersion,
 }
 
+/// Writes a snapshot of an etcd that Quorate has never managed. It has authentication enabled, the user `root` with the
+/// password `secret`, and the key `key` with the value `migrated`.
+pub fn save_snapshot_with_authentication(binary: &Binary, file: &Path) {
+    let cluster = Cluster::start(binary, 1, &[]);
+    let endpoint = format!("--endpoints={}", cluster.members[0].client_url);
+
+    for arguments in [
+        &["put", "key", "migrated"][..],
+        &["user", "add", "root:secret"],
+        &["user", "grant-role", "root", "root"],
+        &["auth", "enable"],
+        &["--user=root:secret", "snapshot", "save", file.to_str().unwrap()],
+    ] {
+        let output =
+            tree::run(&binary.path.with_file_name("etcdctl"), &[&[endpoint.as_str()], arguments].concat());
+        tree::output_text(&output).unwrap();
+    }
+}
+
 /// Returns the newest etcd binary of a minor version, from `QUORATE_TEST_ETCD` or from the cache of `make test`.
 pub fn binary(minor: Minor) -> Binary {
     let available = binaries();

@@ -2,6 +2,7 @@
 
 use quorate_test::{
     age::{Key, SECRET},
+    etcd::save_snapshot_with_authentication,
     hosts::{Hosts, MEMBERS, assert_refused, etcds, succeeded},
     tag,
     users::app,
@@ -102,6 +103,28 @@ fn an_encrypted_backup_restores_the_cas_and_the_login() {
         .zip(&before)
         .for_each(|(file, text)| std::fs::write(hosts.dir().join(file), text).unwrap());
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]).trim(), SECRET);
+
+    // A drill gets neither the credentials in the backup, nor the same password from the directory.
+    let restore = |flags: &[&str]| {
+        hosts.succeed(&["down", "--wipe", "--yes"]);
+        hosts.succeed(
+            &[&["restore", "-f", &hosts.manifest("size: 3", 3), "--etcd", &etcds()], flags].concat(),
+        );
+        hosts.wait_healthy();
+    };
+    restore(&["--from", &store, "--identity", &key.file, "--drill"]);
+    assert!(read("tls/ca.crt") != before[0] && read("login/password") != before[3]);
+
+    let password = read("login/password");
+    let snapshot = dir.join("snap.db");
+    save_snapshot_with_authentication(&hosts.binary, &snapshot);
+    restore(&["--from", snapshot.to_str().unwrap()]);
+    assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]).trim(), "migrated");
+    assert!(read("login/password") == password, "a snapshot keeps the password");
+
+    hosts.succeed(&["down", "--wipe", "--yes"]);
+    let output = hosts.up("size: 3", 3);
+    assert!(read("login/password") != password && output.contains("replaced-password-"), "{output}");
 }
 
 #[tag(soak)]

@@ -8,8 +8,11 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_backup::{EtcdBinaries, Identities, Origin, PastState, Source, format::layout::RecoveryTarget};
-use quorate_plan::version::Minor;
-use quorate_standalone::supervisor::{cluster_dir::ClusterDir, tls::ensure_password};
+use quorate_plan::{Side, version::Minor};
+use quorate_standalone::supervisor::{
+    cluster_dir::ClusterDir,
+    tls::{ensure_password, read_authorities},
+};
 use quorate_test::{
     SECONDS,
     age::{Key, SECRET},
@@ -105,6 +108,8 @@ fn clients_still_connect_after_a_total_loss(minor: Minor) {
     let timeline = up.status().cluster_id.unwrap();
     drop(new);
 
+    a_drill_gets_no_credentials(&up, url, &["--timeline", &timeline, "--identity", &key.file]);
+
     let flags = ["--from", url, "--of", "demo", "--timeline", &timeline, "--identity", &key.file];
     let secrets = succeeds(&up::command(&[&["backup", "credentials"], &flags[..]].concat(), None));
     let secrets: Vec<Value> = secrets
@@ -125,17 +130,35 @@ fn clients_still_connect_after_a_total_loss(minor: Minor) {
             quorate_backup::timeline::Selection { timeline: timeline.parse().ok(), ..Default::default() };
         let origin = Origin::select(&source, &selection, &[]).await.unwrap().unwrap();
         let origin = origin.unlock(Identities::load([&key.file]).unwrap()).await.unwrap();
-        assert_eq!(
-            origin.credentials("copy").await.unwrap(),
-            None,
-            "a copy must not trust the same certificates"
-        );
         let binaries = EtcdBinaries::locate(&up.binary.path).unwrap();
         let past = PastState::open(&origin, &binaries, dir.path(), &|_, _, _| {}).await.unwrap();
         assert_eq!(past.revision(), revision);
         assert_eq!(past.client().current_hash_kv().await.unwrap().0, revision, "only root may ask for this");
         past.stop().await.unwrap();
     });
+}
+
+/// Restores the backups of `production` under the same name into another directory.
+fn a_drill_gets_no_credentials(production: &Up, url: &str, flags: &[&str]) {
+    let drill = Up::prepare(&production.binary, 3);
+    let note = |more: &[&str]| {
+        let output = succeeds(&restore(&drill, url, &[flags, more].concat()));
+        output.split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+
+    assert_contains_all(
+        &note(&["--dry-run"]),
+        &["keep their credentials; the cluster is the original's successor"],
+    );
+    for more in [&["--drill", "--dry-run"][..], &["--drill"]] {
+        assert_contains_all(&note(more), &["must read new credentials; the cluster is a drill"]);
+    }
+
+    for side in Side::ALL {
+        let cas = |up: &Up| read_authorities(&ClusterDir::new(up.dir()), side).unwrap().observed().trusted();
+        assert!(!cas(&drill).is_empty() && cas(&drill).is_disjoint(&cas(production)), "{side}");
+    }
+    assert!(!drill.dir().join("login/password").exists());
 }
 
 /// Does something that restarts the recorder, and waits until the new recorder has caught up.

@@ -161,6 +161,20 @@ fn one_manifest_brings_back_the_data_the_cas_and_the_passwords() {
     site.wait_ready();
     assert!(site.password("demo-login") == "mine" && secrets()[1..] == before[1..]);
     site.assert_clients_work(&gateway, &token, &site.password("app-etcd"));
+
+    // A drill takes the original's credentials neither from the backup nor from the namespace.
+    home.quorate(&["backup", "demo"]);
+    let production = secrets();
+    home.kubectl
+        .must(&["delete", "etcd,etcdbackups", "--all", "--cascade=foreground"], "");
+    home.kubectl
+        .must(&["delete", "pvc", "--field-selector=metadata.name!=store"], "");
+    home.kubectl.must(&["delete", "secret", "demo-login"], "");
+    home.apply_spec("demo", &site.spec.replace("optional: true", "drill: true"));
+    site.wait_ready();
+    assert!(secrets().iter().zip(&production).all(|(new, old)| new.is_some() && new != old));
+    let restored = home.status("demo").condition("Restored").unwrap().message.clone();
+    assert!(restored.contains("must read new credentials; the cluster is a drill"), "{restored}");
 }
 
 #[tag(gate, slow)]

@@ -1,6 +1,6 @@
 //! The manifest of the GitOps guide, and the values of the Helm guide, after every kind of recreation.
 
-use std::{fs, time::Duration};
+use std::{collections::BTreeMap, fs, time::Duration};
 
 use quorate_plan::{status::ClusterStatus, version::DEFAULT_VERSION};
 use quorate_test::{
@@ -20,6 +20,8 @@ use crate::{
 
 const APPLY: [&str; 3] = ["apply", "--filename", "-"];
 const MEMBERS: &str = "--selector=quorate.dev/cluster=demo";
+const SERVER_ONLY: &str = "--set=spec.auth.mode=Enabled,spec.tls.client.serverOnly=true";
+const CREDENTIALS: [&str; 3] = ["demo-peer-ca", "demo-client-ca", "demo-login"];
 const LIMIT: Duration = Duration::from_secs(480);
 
 /// Returns the first block of a page that contains `text`.
@@ -254,7 +256,7 @@ fn a_release_returns_from_the_pvcs_or_else_from_the_backups_or_else_is_new() {
     let release = Release::new("quorate-reinstall");
     let home = &release.home;
     let install = || {
-        release.install(&["--set=spec.auth.mode=Enabled,spec.tls.client.serverOnly=true"]);
+        release.install(&[SERVER_ONLY]);
         wait_ready(home)
     };
     let as_admin = |arguments: &[&str]| {
@@ -271,10 +273,52 @@ fn a_release_returns_from_the_pvcs_or_else_from_the_backups_or_else_is_new() {
     assert_eq!(as_admin(&["get", "key", "--print-value-only"]), "kept");
     home.quorate(&["backup", "demo"]);
 
+    // The backups have no credentials, so these Secrets are the only copy.
+    let credentials = || CREDENTIALS.map(|name| secret(home, name).unwrap());
+    let former = credentials();
     release.uninstall();
     home.kubectl.must(&["delete", "pvc", MEMBERS], "");
     assert_ne!(install(), id);
     assert_eq!(as_admin(&["get", "key", "--print-value-only"]), "kept");
+    assert!(credentials() == former, "clients must keep their credentials");
+    let restored = home.status("demo").condition("Restored").unwrap().message.clone();
+    assert!(
+        restored.contains("keep their credentials; the cluster is the original's successor"),
+        "{restored}"
+    );
+
+    // Earlier releases did not label the Secret with the password.
+    release.uninstall();
+    home.kubectl.must(&["delete", "pvc", MEMBERS], "");
+    home.kubectl
+        .must(&["label", "secret/demo-login", "quorate.dev/cluster-", "quorate.dev/cluster-uid-"], "");
+    release.install(&[SERVER_ONLY, "--set=spec.bootstrap=null"]);
+    wait_ready(home);
+    assert_eq!(as_admin(&["get", "key", "--print-value-only"]), "");
+    assert!(
+        credentials().iter().zip(&former).all(|(new, old)| new != old),
+        "an empty cluster inherits nothing"
+    );
+    assert_set_aside(home, &former);
+}
+
+/// Asserts that each of [`CREDENTIALS`] has a copy with these entries, and that an Event names that copy.
+fn assert_set_aside(home: &TestNamespace, entries: &[BTreeMap<String, String>]) {
+    let selector = "--selector=quorate.dev/former-data-of=demo";
+    let copies = home
+        .kubectl
+        .must(&["get", "secrets", selector, "--output=jsonpath={.items[*].metadata.name}"], "");
+
+    for (name, entries) in CREDENTIALS.iter().zip(entries) {
+        let prefix = format!("{name}-former-");
+        let copy = copies.split_whitespace().find(|copy| copy.starts_with(&prefix)).expect(name);
+        assert!(secret(home, copy).as_ref() == Some(entries), "{copy}");
+        until(
+            "an Event names the copy",
+            || home.events(),
+            |events| events.iter().any(|event| event.contains(copy)),
+        );
+    }
 }
 
 #[tag(soak, heavy)]

@@ -1,7 +1,10 @@
 //! A recovery or restore keeps the TLS mode and the authentication that the spec omits.
 
-use quorate_plan::transport::Listen;
+use std::{fs, os::unix::fs::PermissionsExt};
+
+use quorate_plan::{transport::Listen, version::Minor};
 use quorate_test::{
+    etcd::{binary, save_snapshot_with_authentication},
     kubernetes::{PVC, namespace::TestNamespace},
     tag,
 };
@@ -9,6 +12,7 @@ use quorate_test::{
 use super::{run, wait_for_prompt};
 use crate::{
     migration::adoption::{etcdctl, until},
+    storage::volume_dir,
     tls::DISABLED,
 };
 
@@ -72,6 +76,32 @@ fn a_recovery_keeps_tls_off() {
     namespace.wait_applied();
 
     recover_at_the_second_attempt(&namespace, Listen::Plain);
+    restore_snapshot_with_authentication(&namespace);
+}
+
+#[tag(soak)]
+#[test]
+fn a_snapshot_with_authentication_gets_the_operators_users() {
+    let namespace = TestNamespace::new("quorate-foreign-snapshot");
+    namespace.apply_spec("demo", UNSET);
+    namespace.wait_ready("demo", 3);
+
+    restore_snapshot_with_authentication(&namespace);
+}
+
+fn restore_snapshot_with_authentication(namespace: &TestNamespace) {
+    // The backup makes Kubernetes provision the volume.
+    namespace.kubectl.must(&["apply", "--filename", "-"], PVC);
+    namespace.quorate(&["backup", "--claim=backups"]);
+
+    let file = volume_dir(namespace, "backups").join("snap.db");
+    save_snapshot_with_authentication(&binary(Minor::V3_6), &file);
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
+
+    let summary = namespace.quorate(&["restore", "--claim=backups/snap.db", "--yes"]);
+    assert!(summary.contains("authentication is enabled"), "{summary}");
+    // Only an administrator can add members.
+    namespace.wait_ready("demo", 3);
 }
 
 /// Expects a cluster without authentication, and leaves it enabled.

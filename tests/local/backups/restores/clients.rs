@@ -139,6 +139,28 @@ fn a_new_cluster_that_starts_to_use_passwords_replaces_the_admin_from_the_backup
         // The backup must log in as the admin user.
         new.succeed(&["backup", "--to", &new.dir().join("store").display().to_string()]);
     }
+
+    an_empty_cluster_accepts_no_former_password(&mut lost);
+}
+
+/// Expects a stopped cluster without client TLS, and with the user `app`.
+fn an_empty_cluster_accepts_no_former_password(up: &mut Up) {
+    let former = [(ADMIN, password(up, "login")), ("app", password(up, "users/app"))];
+    up.succeed(&["down", "--wipe", "--yes"]);
+    up.run();
+    wait(up, 1, "Enabled");
+
+    let client = MemberClient::new(Endpoint::at(&leader(up)), Http::new(), None);
+    let accepts =
+        |user: &str, text: &str| runtime().block_on(client.accepts_password(user, &Password::new(text)));
+    for (user, text) in &former {
+        assert_eq!(accepts(user, text), Ok(false), "{user}");
+    }
+    assert_eq!(accepts("app", &password(up, "users/app")), Ok(true));
+
+    let copy = format!("replaced-password-{}", Password::new(&former[0].1).fingerprint());
+    assert_eq!(fs::read_to_string(up.dir().join(&copy)).unwrap(), former[0].1);
+    assert!(up.log().contains(&copy), "{}", up.log());
 }
 
 #[tag(soak)]

@@ -6,7 +6,7 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     SECONDS,
     age::Key,
-    etcd::binary,
+    etcd::{binary, save_snapshot_with_authentication},
     output::{assert_contains_all, succeeds},
     tag,
     up::Up,
@@ -121,4 +121,30 @@ fn restore_from_before_authentication(tls: &str) {
         let applied = status.condition("SpecApplied");
         status.is("Ready") && applied.is_some_and(|applied| applied.message.contains("stays enabled"))
     });
+}
+
+#[tag(gate)]
+#[test]
+fn a_snapshot_with_authentication_gets_quorates_users() {
+    restore_snapshot_with_authentication("");
+}
+
+#[tag(soak)]
+#[test]
+fn a_snapshot_with_authentication_gets_quorates_users_without_tls() {
+    restore_snapshot_with_authentication(PLAINTEXT);
+}
+
+fn restore_snapshot_with_authentication(tls: &str) {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    up.write_spec(&format!("{{size: 3, version: {}{tls}}}", up.binary.version));
+    let file = up.dir().join("snap.db");
+    save_snapshot_with_authentication(&up.binary, &file);
+
+    let summary = succeeds(&restore(&up, file.to_str().unwrap(), &[]));
+    assert_contains_all(&summary, &["authentication is enabled"]);
+
+    // Only an administrator can add members.
+    up.run();
+    up.wait_ready(3);
 }
