@@ -187,6 +187,7 @@ pub fn operator_metrics() -> Families {
 pub fn registrator_metrics() -> Families {
     let metrics = registrator::metrics::Metrics::default();
     metrics.decided(1, 0, 0);
+    metrics.unregistered([("web", registrator::serving::Reason::Unhealthy)]);
     metrics.written(1, 0);
     metrics.heard();
     metrics.listening(true);
