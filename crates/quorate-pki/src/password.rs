@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use quorate_plan::auth::{ADMIN, MAX_PASSWORD_BYTES, Permission};
+use quorate_plan::auth::{ADMIN, MAX_PASSWORD_BYTES, PASSWORD_ROLE_PREFIX, Permission};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +62,11 @@ impl Password {
     /// password, because no user name begins with a colon.
     pub fn fingerprint(&self) -> String {
         self.derive(":fingerprint", 6)
+    }
+
+    /// Returns the empty role that marks the users whose passwords were set under this admin password.
+    pub fn role(&self) -> String {
+        format!("{PASSWORD_ROLE_PREFIX}{}", self.fingerprint())
     }
 
     /// Returns the mark for a user's `own` password, or else for a generated password of any generation. It is keyed with

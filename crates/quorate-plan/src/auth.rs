@@ -25,11 +25,13 @@ pub const MAX_PASSWORD_BYTES: usize = 72;
 pub const ROLE_PREFIX: &str = "quorate:";
 /// The name prefix of the roles that only record a fact in their name, and have no permissions.
 pub const MARKER_PREFIX: &str = "quorate::";
+/// The name prefix of the role that marks users with the current password. A fingerprint of the admin password follows.
+pub const PASSWORD_ROLE_PREFIX: &str = "quorate::password:";
 /// Why a user is not ready while [`AuthStore::may_issue_credentials`] is false, and how to end that.
 pub const NOT_ENFORCED: &str = "authentication is off, so credentials give access to all keys and new users get none; \
                                 set the cluster's spec.auth.mode to Enabled, or to Disabled to accept that";
 /// The prefix of the key in a password mark.
-const PASSWORD_MARK: &[u8] = b"quorate::password:";
+const PASSWORD_MARK: &[u8] = PASSWORD_ROLE_PREFIX.as_bytes();
 
 /// The operations that are permitted on keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -205,6 +207,19 @@ impl AuthStore {
     /// keys, which only an explicit `spec.auth.mode` accepts.
     pub fn may_issue_credentials(&self, mode: Option<bool>) -> bool {
         self.enabled || mode == Some(false)
+    }
+
+    /// Returns the managed users whose passwords were set under another admin password than that of the role `current`.
+    pub fn users_with_former_passwords<'s>(
+        &'s self,
+        current: Option<&'s str>,
+    ) -> impl Iterator<Item = &'s String> {
+        let is_former =
+            move |role: &String| role.starts_with(PASSWORD_ROLE_PREFIX) && Some(role.as_str()) != current;
+        self.users
+            .iter()
+            .filter(move |(user, roles)| roles.contains(&role_of(user)) && roles.iter().any(is_former))
+            .map(|(user, _)| user)
     }
 
     /// Returns whether a user has a role.

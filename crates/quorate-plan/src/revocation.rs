@@ -8,7 +8,8 @@ use jiff::Timestamp;
 
 use crate::{
     auth::{
-        AccessLevel, AuthChange, AuthStore, MARKER_PREFIX, Permission, ROLE_PREFIX, password_marks, role_of,
+        AccessLevel, AuthChange, AuthStore, PASSWORD_ROLE_PREFIX, Permission, ROLE_PREFIX, password_marks,
+        role_of,
     },
     world::World,
 };
@@ -16,7 +17,7 @@ use crate::{
 /// The role that marks a revocation in progress. It cannot collide with a user's role, because no user name starts with a colon.
 const REVOKING: &str = "quorate::revoking";
 /// The name prefix of the role that records when access was revoked.
-const REVOKED: &str = "quorate::revoked:";
+pub(crate) const REVOKED: &str = "quorate::revoked:";
 
 /// Returns the times at which access was revoked, each with the role that records it. A record is kept until all members have
 /// restarted.
@@ -80,14 +81,16 @@ fn ends_access(world: &World, store: &AuthStore, change: &AuthChange) -> bool {
 fn loses_access(world: &World, store: &AuthStore, user: &str) -> bool {
     let own_role = role_of(user);
     let roles = store.users.get(user).map(Vec::as_slice).unwrap_or_default();
-    let has_other_role = roles.iter().any(|role| *role != own_role && !role.starts_with(MARKER_PREFIX));
+    let has_other_role = roles
+        .iter()
+        .any(|role| *role != own_role && !role.starts_with(PASSWORD_ROLE_PREFIX));
     if has_other_role {
         return true;
     }
 
     let granted = store.granted(&own_role);
-    let had_password =
-        !password_marks(granted).is_empty() || roles.iter().any(|role| role.starts_with(MARKER_PREFIX));
+    let had_password = !password_marks(granted).is_empty()
+        || roles.iter().any(|role| role.starts_with(PASSWORD_ROLE_PREFIX));
     granted
         .iter()
         .any(|old| is_read_access(old) && (had_password || !stays_readable(world, &own_role, old)))
@@ -106,6 +109,10 @@ fn stays_readable(world: &World, role: &str, permission: &Permission) -> bool {
 
 /// Returns whether `role` records an admin password that replaces another.
 fn is_new_admin_password(store: &AuthStore, role: &str) -> bool {
-    let has_earlier_password = store.users.values().flatten().any(|held| held.starts_with(MARKER_PREFIX));
+    let has_earlier_password = store
+        .users
+        .values()
+        .flatten()
+        .any(|held| held.starts_with(PASSWORD_ROLE_PREFIX));
     store.password_role.as_deref() == Some(role) && has_earlier_password
 }

@@ -8,7 +8,7 @@ use quorate_etcd::{Failure, MemberClient};
 use quorate_pki::Password;
 use quorate_plan::{
     self as plan, ClusterId, Login, Membership, World,
-    auth::{ADMIN, AuthChange, AuthStore, MARKER_PREFIX, Permission, UserState},
+    auth::{ADMIN, AuthChange, AuthStore, Permission, UserState},
     creations, lockout,
 };
 use tokio::time::Instant;
@@ -23,12 +23,6 @@ use super::{
 const BACKOFF: Duration = Duration::from_secs(3);
 /// How long the store of a busy cluster with authentication is trusted without asking for its revision.
 const MAX_AGE: Duration = Duration::from_secs(10);
-
-/// Returns the prefix of the role that marks users with the current password. A fingerprint of the admin
-/// password completes the name.
-pub(super) fn password_role_prefix() -> String {
-    format!("{MARKER_PREFIX}password:")
-}
 
 #[derive(Default)]
 pub(super) struct AuthCache {
@@ -180,7 +174,7 @@ fn password_role(world: &World, clients: &Clients) -> Option<String> {
     if world.desired.knows_clients() {
         return None;
     }
-    Some(password_role_prefix() + &password.fingerprint())
+    Some(password.role())
 }
 
 /// Returns the managed users that should be able to log in with a password.

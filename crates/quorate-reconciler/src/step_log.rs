@@ -9,11 +9,13 @@
 //! appears only on success, and `error` only on failure. Fields without a value are omitted.
 
 use quorate_plan::{
-    ClusterId, MemberId, Side, Step, auth::AuthChange, join::JoinPhase, transport::CaId, version::Minor,
+    ClusterId, MemberId, Side, Step,
+    auth::{AuthChange, PASSWORD_ROLE_PREFIX},
+    join::JoinPhase,
+    transport::CaId,
+    version::Minor,
 };
 use tracing::field;
-
-use super::auth::password_role_prefix;
 
 /// Logs a step at `$level`, with the fields of its subject between `step` and `$key`.
 macro_rules! log_step {
@@ -187,9 +189,8 @@ fn describe_auth(change: &AuthChange) -> Description<'_> {
 
 /// Hides the password fingerprint in a role name, because it would let a reader test guesses offline.
 fn redact_role(role: &str) -> String {
-    let prefix = password_role_prefix();
-    if role.starts_with(&prefix) {
-        prefix + "<redacted>"
+    if role.starts_with(PASSWORD_ROLE_PREFIX) {
+        format!("{PASSWORD_ROLE_PREFIX}<redacted>")
     } else {
         role.to_owned()
     }
@@ -292,7 +293,7 @@ mod tests {
 
     #[test]
     fn the_password_fingerprint_is_not_logged() {
-        let step = Step::Auth(AuthChange::RoleAdd(password_role_prefix() + "0123456789ab"));
+        let step = Step::Auth(AuthChange::RoleAdd(PASSWORD_ROLE_PREFIX.to_owned() + "0123456789ab"));
         assert_eq!(
             logged(|| success(&step, "why")),
             r#"INFO created etcd role step="RoleAdd" role=quorate::password:<redacted> reason="why""#

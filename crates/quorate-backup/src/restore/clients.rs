@@ -1,7 +1,7 @@
 //! Prepares restored data for the clients of the cluster, before the cluster switches to it.
 //!
-//! The data has the passwords of its time. The admin user gets the current password here, and the reconciler then
-//! logs in and updates the other managed users.
+//! The data has the passwords of its time. The admin user gets the current password here, and the managed users with
+//! former passwords are deleted. The reconciler then logs in and creates those again.
 //!
 //! Data that has authentication enabled gets Quorate's users if it lacks them, as a snapshot of another etcd does.
 //!
@@ -23,7 +23,7 @@ use quorate_etcd::{ADVANCED_ENTRIES, Failure};
 use quorate_pki::Password;
 use quorate_plan::{
     Desired, EtcdOptions, OPERATOR, Report,
-    auth::{ADMIN, AuthChange, CLIENT, ROOT, role_of},
+    auth::{ADMIN, AuthChange, AuthStore, CLIENT, ROOT, role_of},
 };
 use serde::{Deserialize, Serialize};
 
@@ -132,6 +132,9 @@ impl ClientAccess {
         let (was_enabled, _) = retry_on_timeout(|| etcd.client().auth_status()).await?;
         let is_enabled = was_enabled || self.enable_auth(etcd).await?;
         let is_reset = self.set_admin_password(binaries, etcd, is_enabled).await?;
+        if has_passwords {
+            self.delete_former_passwords(etcd).await?;
+        }
 
         let mut notes = Vec::new();
         if was_enabled {
@@ -223,6 +226,30 @@ impl ClientAccess {
         }
 
         Ok(true)
+    }
+
+    /// Deletes Quorate's users whose passwords the cluster does not publish. Where certificates identify the clients, the
+    /// reconciler would leave those passwords in place, and they would work with any certificate.
+    async fn delete_former_passwords(&self, etcd: &TemporaryEtcd) -> Result<(), Failure> {
+        // Without a password and without certificates, the reconciler could not create the users again.
+        if self.needs_admin && self.admin.is_none() {
+            return Ok(());
+        }
+
+        let client = etcd.client();
+        let mut store = AuthStore::default();
+        client.read_auth(&mut store).await?;
+
+        let current = self.admin.as_ref().map(Password::role);
+        let mut users: Vec<_> = store.users_with_former_passwords(current.as_deref()).cloned().collect();
+        if self.admin.is_none() && store.users.contains_key(ADMIN) {
+            users.push(ADMIN.into());
+        }
+
+        for user in users {
+            client.change_auth(AuthChange::UserDelete(user), None).await?;
+        }
+        Ok(())
     }
 
     /// Advances the raft log if that is feasible, and returns what running clients have to do. A failure does not

@@ -103,10 +103,27 @@ fn users_are_recreated_for_a_password_and_the_operator_never_locks_itself_out() 
     let first = format!("RoleAdd UserAdd UserGrantRole UserGrantRole RoleAdd {user}");
     // The roles before and after record that the old passwords may have opened watches.
     let second = "RoleAdd RoleAdd UserDelete RoleAdd RoleDelete UserAdd UserGrantRole UserGrantRole";
-    for (role, calls, then) in [("quorate::one", &*first, "settled"), ("quorate::another", second, "Drain 2")]
+    for (role, calls, then) in
+        [("quorate::password:one", &*first, "settled"), ("quorate::password:another", second, "Drain 2")]
     {
         Arc::make_mut(world.auth.as_mut().unwrap()).password_role = Some(role.into());
         assert_eq!((&*settle(&mut world), &*world.decision_summary()), (calls, then));
+    }
+}
+
+#[test]
+fn only_managed_users_have_former_passwords() {
+    let mut world = enabled();
+    Arc::make_mut(world.auth.as_mut().unwrap()).password_role = Some("quorate::password:one".into());
+    settle(&mut world);
+
+    let store = world.auth.unwrap();
+    for (current, users) in [
+        (Some("quorate::password:one"), &[][..]),
+        (Some("quorate::password:two"), &["billing"]),
+        (None, &["billing"]),
+    ] {
+        assert_eq!(Vec::from_iter(store.users_with_former_passwords(current)), users, "{current:?}");
     }
 }
 

@@ -56,9 +56,8 @@ fn external_source(signs: &pki::Ca, authorities: &[&pki::Ca], trusted: &[&pki::C
         members: leaf.clone(),
         clients: leaf,
         trust: crate::certificates::source::MemberTrust { by_all: Some(ids.clone()), by_any: ids },
-        change: None,
         is_external: true,
-        warning: None,
+        ..CertificateSource::default()
     }
 }
 
