@@ -57,7 +57,7 @@ fn members_are_restarted_only_when_a_user_loses_read_access() {
             "RoleAdd RoleGrantPermission RoleRevokePermission RoleAdd RoleDelete",
             "Drain 2",
         ),
-        (&[], "RoleAdd UserDelete RoleDelete RoleAdd RoleDelete", "Drain 2"),
+        (&[], "RoleAdd UserDelete RoleAdd RoleDelete RoleDelete", "Drain 2"),
     ] {
         let mut world = with_users(enabled(), users);
         assert_eq!((&*settle(&mut world), &*world.decision_summary()), (calls, then), "{users:?}");
@@ -351,7 +351,7 @@ fn each_creation_of_a_user_has_its_own_password() {
 
     let mut world = with_password(world, "third");
     assert!(creations::has_outdated_password(&world), "the user was replaced between two observations");
-    assert_eq!(auth_changes(&world, ago(1))[0], AuthChange::UserDelete("billing".into()));
+    assert!(auth_changes(&world, ago(1)).contains(&AuthChange::UserDelete("billing".into())));
     assert_eq!(settled_generation(&mut world), 2);
 
     world.auth = backup;

@@ -217,6 +217,7 @@ fn permission() -> Permission {
 fn with_auth(mut world: World, role: String, permissions: Vec<Permission>) -> World {
     world.auth = Some(AuthStore { operator: "operator".into(), ..AuthStore::default() }.into());
     (world.desired.auth, world.desired.users) = (Some(true), Some([].into()));
+    world.configurations.security.has_admitted_clients = Some(false);
     for change in auth_changes(&world, ago(1)) {
         Arc::make_mut(world.auth.as_mut().unwrap()).apply(&change);
     }
