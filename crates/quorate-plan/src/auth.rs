@@ -222,6 +222,11 @@ impl AuthStore {
             .map(|(user, _)| user)
     }
 
+    /// Returns whether the operator depends on the admin password, now or under the spec.
+    pub fn needs_admin_password(&self) -> bool {
+        self.password_role.is_some() || self.operator == ADMIN
+    }
+
     /// Returns whether a user has a role.
     pub(super) fn has_role(&self, user: &str, role: &str) -> bool {
         self.users.get(user).is_some_and(|roles| roles.iter().any(|name| name == role))

@@ -103,9 +103,16 @@ pub(crate) fn leads_to_plaintext(from: Listen, to: Listen) -> bool {
     matches!((from, to), (Listen::Tls, Listen::Both | Listen::Plain) | (Listen::Both, Listen::Plain))
 }
 
-/// Returns whether the operator has a user that may get the `root` role.
+/// Returns whether the operator's user has the `root` role once the pending changes are made.
 pub(crate) fn can_enable_authentication(world: &World, store: &AuthStore) -> bool {
-    store.password_role.is_some() || !gateway::is_member_name(world, &store.operator)
+    if store.password_role.is_some() {
+        true
+    } else if store.operator == ADMIN {
+        // The spec asks for certificates, and the members do not take them yet.
+        store.is_root(ADMIN)
+    } else {
+        !gateway::is_member_name(world, &store.operator)
+    }
 }
 
 /// Returns whether the operator is known to keep its permissions with a certificate that has the name `user`.

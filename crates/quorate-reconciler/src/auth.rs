@@ -159,7 +159,7 @@ impl AuthCache {
         password: Option<Password>,
     ) -> Result<(), Failure> {
         // etcd tries no password while authentication is off, and someone may have changed the admin's since it was set.
-        let uses_passwords = self.cached.as_ref().is_some_and(|cached| cached.store.password_role.is_some());
+        let uses_passwords = self.cached.as_ref().is_some_and(|cached| cached.store.needs_admin_password());
         if uses_passwords && *change == AuthChange::Switch(true) {
             client.apply_password().await?;
         }

@@ -91,7 +91,7 @@ fn problem(world: &World, store: &AuthStore, users: &Users, now: Timestamp) -> O
     if !store.enabled && world.desired.auth == Some(true) {
         return Some((
             Reason::Changing,
-            "authentication is enabled once the operator has a certificate of its own".into(),
+            "authentication is enabled once a certificate of its own identifies the operator".into(),
         ));
     }
 

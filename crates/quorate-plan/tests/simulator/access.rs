@@ -210,12 +210,13 @@ impl Model {
     }
 
     pub fn change_auth(&mut self, change: &AuthChange) -> StepResult {
+        let needs_password = !self.desired.knows_clients() || !self.uses_certificate();
         let access = self.access.as_mut().expect("only these seeds have users");
         match change {
             AuthChange::UserAddWithPassword(user) if user == USER => access.user_passwords += 1,
             AuthChange::UserAddWithPassword(_) => access.is_password_changed = false,
             // The reconciler sets the admin's password first.
-            AuthChange::Switch(true) if !self.desired.knows_clients() => access.is_password_changed = false,
+            AuthChange::Switch(true) if needs_password => access.is_password_changed = false,
             _ => {}
         }
 

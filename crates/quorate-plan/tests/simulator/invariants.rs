@@ -275,16 +275,19 @@ fn check_disruption_is_safe(
     if !etcd.voter(member.uid) || !etcd.ready(member, &model.members) {
         return Ok(());
     }
+    let is_withheld = model.access.as_ref().is_some_and(|access| !access.has_admitted_clients);
     let leads = etcd.leader == Some(member.uid) && etcd.leader_since < from;
-    require(!leads, "leadership is handed over first", &all)?;
+    // An operator without the root role leaves the transfer to etcd's shutdown.
+    require(!leads || is_withheld || !model.has_operator_access(), "leadership is handed over first", &all)?;
     let drain = model.policy.drain_period.as_millis() as i64;
     let draining = member.draining.is_some_and(|since| model.now - since >= drain);
     // Clients are not sent to a member that is reported as down, or whose Pod is not ready.
-    let has_no_clients = model.machines.hides_start(member) || member.is_closed();
+    let has_no_clients = model.machines.hides_start(member) || member.is_closed() || is_withheld;
     require(draining || has_no_clients, "clients are told first", &all)?;
     let settle = model.policy.settle_delay.as_millis() as i64;
     // A member that receives no client traffic can go without disturbing clients.
     let young = !member.is_closed()
+        && !is_withheld
         && model.members.iter().any(|other| {
             other.uid != member.uid
                 && etcd.voter(other.uid)
