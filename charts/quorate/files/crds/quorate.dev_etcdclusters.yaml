@@ -1151,8 +1151,9 @@ spec:
                       clientSecretName:
                         description: >-
                           Name of a Secret with the client certificate (tls.crt and tls.key) that the
-                          operator presents to members. Defaults to secretName. Only allowed when mode is
-                          Secret.
+                          operator presents to members. Defaults to secretName. Authentication needs a
+                          certificate with another common name than the members', unless serverOnly or plaintext
+                          is set. Only allowed when mode is Secret.
                         maxLength: 253
                         nullable: true
                         type: string
@@ -1403,7 +1404,7 @@ spec:
                     - message: caBundle is only allowed when mode is Secret or CertManager
                       rule: "!has(self.caBundle) || (has(self.mode) && self.mode in ['Secret', 'CertManager'])"
                   rotationWindow:
-                    description: "How long clients have to load their new files when a CA is rotated or replaced, such as 90s, 10m or 24h. The rotation waits this long twice: before the new CA issues certificates, and before the old CA is no longer trusted. Defaults to 2m, and to 5s in local mode."
+                    description: "How long clients have to load their new files when a CA is rotated or replaced, such as 90s, 10m or 24h. The rotation waits this long twice: before the new CA issues certificates, and before the old CA is no longer trusted. Defaults to 2m, and to 5s in local mode. If this is unset, the automatic rotation of a managed client CA waits 30 days instead."
                     maxLength: 16
                     nullable: true
                     type: string

@@ -151,8 +151,9 @@ fn an_empty_cluster_accepts_no_former_password(up: &mut Up) {
     wait(up, 1, "Enabled");
 
     let client = MemberClient::new(Endpoint::at(&leader(up)), Http::new(), None);
+    let runtime = runtime();
     let accepts =
-        |user: &str, text: &str| runtime().block_on(client.accepts_password(user, &Password::new(text)));
+        |user: &str, text: &str| runtime.block_on(client.accepts_password(user, &Password::new(text)));
     for (user, text) in &former {
         assert_eq!(accepts(user, text), Ok(false), "{user}");
     }
