@@ -190,11 +190,11 @@ fn clients_work_after_a_password_change_a_restore_and_a_recovery() {
     gateway.as_admin(&site.leader(), &site.password("demo-login"), "auth/user/changepw", &change);
     home.kubectl
         .must(&["patch", "secret/demo-login", "-p", r#"{"stringData": {"password": "changed"}}"#], "");
-    eventually("the user has a new password", || {
-        let password = site.password("app-etcd");
-        password != former && gateway.can_put(&site.leader(), ("app", &password), "/app/a")
-    });
+    eventually("the user has a new password", || site.password("app-etcd") != former);
+    // The members restart to close the watches of the former passwords.
+    site.wait_ready();
     let password = site.password("app-etcd");
+    assert!(gateway.can_put(&site.leader(), ("app", &password), "/app/a"));
     let token = gateway.late_token(&site.leader(), "changed", ("app", &password));
     site.store_key();
     let output = home.quorate(&["restore", "demo", "--yes", "--at", &first, "--identity-secret", "key"]);
