@@ -141,6 +141,7 @@ fn clients_still_connect_after_a_total_loss(minor: Minor) {
 /// Restores the backups of `production` under the same name into another directory.
 fn a_drill_gets_no_credentials(production: &Up, url: &str, flags: &[&str]) {
     let drill = Up::prepare(&production.binary, 3);
+    drill.apply("tls: {}", "");
     let note = |more: &[&str]| {
         let output = succeeds(&restore(&drill, url, &[flags, more].concat()));
         output.split_whitespace().collect::<Vec<_>>().join(" ")

@@ -327,9 +327,14 @@ impl Case<'_> {
         is_free && self.offered(credential).is_some()
     }
 
-    /// Returns whether clients need a credential, and will find another one than they had.
+    /// Returns whether clients need a credential or had the original's, and will not find the one that they had.
     fn is_new(&self, credential: Credential) -> bool {
-        if !self.cluster.needs.contains(&credential) || self.is_taken(credential) {
+        let is_withheld = self.predecessor.is_none()
+            && self
+                .original
+                .is_some_and(|original| original.credentials.contains_key(&credential));
+        let is_relevant = is_withheld || self.cluster.needs.contains(&credential);
+        if !is_relevant || self.is_taken(credential) {
             return false;
         }
 

@@ -122,6 +122,12 @@ fn a_successor_takes_only_the_cas_that_quorate_manages() {
 }
 
 #[test]
+fn the_clients_of_a_drill_without_tls_do_not_keep_the_originals_credentials() {
+    let drill = NewCluster { needs: [].into(), ..cluster("prod/demo", Declared::Drill) };
+    assert!(decide(&drill, &backup("*a"), &Namespace::new()).has_new_credentials);
+}
+
+#[test]
 fn only_a_successor_gets_the_credentials_in_the_backup() {
     for (name, declared, is_own, row) in [
         ("prod/demo", Declared::Nothing, false, Row::Successor),
