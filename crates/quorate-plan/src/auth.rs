@@ -19,6 +19,11 @@ pub const CLIENT: &str = "client";
 /// The user with a password and the `root` role. The operator, backups and administrators log in as this user
 /// when a client certificate cannot identify them.
 pub const ADMIN: &str = "quorate-admin";
+
+/// The edit that gives the operator a name of its own.
+pub(crate) const OWN_CERTIFICATE: &str =
+    "set spec.tls.client.clientSecretName to a client certificate with another common name";
+
 /// The length of the longest password that etcd accepts, in bytes. The limit is that of bcrypt.
 pub const MAX_PASSWORD_BYTES: usize = 72;
 /// The name prefix of all roles that Quorate creates.

@@ -4,15 +4,10 @@
 //! token, etcd attributes its request to the name in the member's certificate (etcd#23151). That name must never have a role.
 
 use crate::{
-    auth::{AuthStore, role_of},
-    lockout,
+    auth::{ADMIN, AuthStore, OWN_CERTIFICATE, role_of},
     name::MemberName,
     world::{Desired, World},
 };
-
-/// The edit that gives the operator a name of its own.
-pub(crate) const OWN_CERTIFICATE: &str =
-    "set spec.tls.client.clientSecretName to a client certificate with another common name";
 
 /// Returns whether a member's certificate has, or is about to have, this common name.
 pub fn is_member_name(world: &World, name: &str) -> bool {
@@ -28,6 +23,18 @@ pub fn refusal_of_shared_name(desired: &Desired, name: &str) -> Option<String> {
     (starts_empty && needs_role).then(|| describe_shared_name(name))
 }
 
+/// Returns whether the operator's user has the `root` role once the pending changes are made.
+pub(crate) fn can_enable_authentication(world: &World, store: &AuthStore) -> bool {
+    if store.password_role.is_some() {
+        true
+    } else if store.operator == ADMIN {
+        // The spec asks for certificates, and the members do not take them yet.
+        store.is_root(ADMIN)
+    } else {
+        !is_member_name(world, &store.operator)
+    }
+}
+
 /// Returns whether the operator's user has permissions that it shares with the gateway.
 pub(crate) fn exposes_operator(world: &World, store: &AuthStore) -> bool {
     is_exposed(world, &store.operator) && store.is_root(&store.operator)
@@ -36,7 +43,7 @@ pub(crate) fn exposes_operator(world: &World, store: &AuthStore) -> bool {
 /// Returns why a client could act as a user without logging in, now or once the spec is applied.
 pub(crate) fn hazard(world: &World, store: &AuthStore) -> Option<String> {
     let is_operator_shared = world.certificates.client.member_names.contains(&store.operator);
-    let cannot_enable = !store.enabled && !lockout::can_enable_authentication(world, store);
+    let cannot_enable = !store.enabled && !can_enable_authentication(world, store);
     if is_operator_shared && (cannot_enable || exposes_operator(world, store)) {
         return Some(describe_shared_name(&store.operator));
     }

@@ -3,7 +3,7 @@
 //! | Change | The way in that closes | It stays open until |
 //! | --- | --- | --- |
 //! | Client TLS is disabled, or `plaintext` or `serverOnly` is set | A certificate | Authentication is off, or the passwords work |
-//! | Authentication is enabled | Anonymous access | The operator has a user that may have the `root` role |
+//! | Authentication is enabled | Anonymous access | The operator has a user that [may have the `root` role](crate::gateway) |
 //! | The operator gets a certificate with another name | Its current name | The new name has the `root` role, or the passwords work |
 //! | A cluster that serves has to get authentication | The routes to its members | Always: see [`withholds_clients`] |
 //!
@@ -11,12 +11,11 @@
 //! member that Quorate cannot reach.
 
 use crate::{
-    auth::{ADMIN, AuthStore},
-    gateway, passwords,
+    auth::ADMIN,
+    passwords,
     security::{desired_listeners, has_begun_server_only, is_auth_enabled, is_auth_pending},
-    tls_migration,
-    transport::{Listen, Scheme},
-    world::{Member, ProblemKind, World},
+    transport::{Listen, Scheme, Transport},
+    world::{ProblemKind, World},
 };
 
 /// Why Quorate and the users cannot do without their certificates yet.
@@ -103,18 +102,6 @@ pub(crate) fn leads_to_plaintext(from: Listen, to: Listen) -> bool {
     matches!((from, to), (Listen::Tls, Listen::Both | Listen::Plain) | (Listen::Both, Listen::Plain))
 }
 
-/// Returns whether the operator's user has the `root` role once the pending changes are made.
-pub(crate) fn can_enable_authentication(world: &World, store: &AuthStore) -> bool {
-    if store.password_role.is_some() {
-        true
-    } else if store.operator == ADMIN {
-        // The spec asks for certificates, and the members do not take them yet.
-        store.is_root(ADMIN)
-    } else {
-        !gateway::is_member_name(world, &store.operator)
-    }
-}
-
 /// Returns whether the operator is known to keep its permissions with a certificate that has the name `user`.
 pub(crate) fn can_administer_as(world: &World, user: &str) -> bool {
     let Some(store) = &world.auth else {
@@ -132,13 +119,11 @@ pub fn withholds_clients(world: &World) -> bool {
 
 /// Returns whether a member's update waits for authentication, after which the members have to restart anyway. A change of TLS
 /// proceeds unless it opens the plaintext port, because it may be what gives the operator a user.
-pub(crate) fn defers_update(world: &World, member: &Member) -> bool {
+pub(crate) fn defers_update(world: &World, current: &Transport, next: &Transport) -> bool {
     if !is_auth_pending(world) {
         return false;
     }
 
-    let current = &member.transport;
-    let next = tls_migration::next(world, member);
     let opens_plaintext = next.client.listen.has(Scheme::Http) && !current.client.listen.has(Scheme::Http);
-    next == *current || opens_plaintext
+    next == current || opens_plaintext
 }

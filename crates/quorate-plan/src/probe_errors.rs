@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{auth::ADMIN, gateway::OWN_CERTIFICATE};
+use super::auth::{ADMIN, OWN_CERTIFICATE};
 
 /// The reason why a running member did not report its status.
 #[derive(Debug, Clone, PartialEq, Eq)]

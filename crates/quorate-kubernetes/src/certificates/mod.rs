@@ -57,7 +57,6 @@ use super::{
     cache::{cached::MemberView, store::Key},
     error::{KubernetesError, unworkable},
     labels,
-    platform::formed::formed,
     render::{self, SecretData},
 };
 
@@ -253,7 +252,8 @@ impl ClusterCertificates<'_> {
         certificates.member_names.clone_from(&source.member_names);
         observed.ca_changes.get_mut(side).clone_from(&source.change);
 
-        let is_new_cluster = members.is_empty() && formed(self.cluster).is_none();
+        let has_formed = self.cluster.status.as_ref().is_some_and(|status| status.cluster_id.is_some());
+        let is_new_cluster = members.is_empty() && !has_formed;
         if is_new_cluster && let Some(name) = source.shared_name() {
             certificates.problem = certificates.problem.or(gateway::refusal_of_shared_name(desired, &name));
         }

@@ -5,6 +5,7 @@ use crate::{
     decision::Decision,
     lockout,
     step::Step,
+    tls_migration,
     view::{ListedMember, View},
     world::{Change, Contents, Member, TrialError, World},
 };
@@ -18,7 +19,9 @@ pub(crate) fn to_restart(view: &View<'_>, entry: &ListedMember<'_>) -> Option<St
         return Some(risk);
     }
 
-    if lockout::defers_update(view.world, member) && is_planned_update(view, entry, member) {
+    let next = tls_migration::next(view.world, member);
+    if lockout::defers_update(view.world, &member.transport, &next) && is_planned_update(view, entry, member)
+    {
         return Some("authentication is not enabled yet".into());
     }
 

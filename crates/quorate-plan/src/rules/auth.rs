@@ -14,7 +14,7 @@ use crate::{
     },
     creations,
     decision::{Decision, Operation, OperationKind, WaitingOn},
-    gateway, lockout, passwords,
+    gateway, passwords,
     probe_errors::OPERATOR,
     revocation,
     step::Step,
@@ -150,7 +150,7 @@ fn changes_of_access(world: &World, store: &AuthStore) -> Vec<AuthChange> {
     changes.extend(delete_surplus_users(store, &users));
     changes.extend(update_pending_users(store, &users));
 
-    if !store.enabled && world.desired.auth == Some(true) && lockout::can_enable_authentication(world, store)
+    if !store.enabled && world.desired.auth == Some(true) && gateway::can_enable_authentication(world, store)
     {
         changes.push(AuthChange::Switch(true));
     }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::{
-    auth::{AuthChange, CLIENT, role_of},
+    auth::{AuthChange, CLIENT, OWN_CERTIFICATE, role_of},
     certificates::{Ca, CaChange, Certificates, Source, awaited, renewal},
     changes::{first_certificates, template},
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
@@ -160,9 +160,8 @@ fn switch(view: &View<'_>, side: Side, change: &CaChange) -> Option<Decision> {
 
 fn describe_missing_role(world: &World, user: &str) -> String {
     if gateway::is_member_name(world, user) {
-        let remedy = gateway::OWN_CERTIFICATE;
         return format!(
-            "the operator's new certificate has the members' common name {user:?}, which gets no role; {remedy}"
+            "the operator's new certificate has the members' common name {user:?}, which gets no role; {OWN_CERTIFICATE}"
         );
     }
 
