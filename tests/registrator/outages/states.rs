@@ -109,7 +109,15 @@ impl Model {
                 return self.run_checks();
             }
         };
-        docker.run(&format!("{command} {}", self.name));
+        let run = || docker.run(&format!("{command} {}", self.name));
+        match (action, self.check) {
+            (Action::Pause, Some(check)) => {
+                self.hold_check(docker);
+                run();
+                write_check(self.name, check);
+            }
+            _ => drop(run()),
+        }
         self.status = status;
 
         if matches!(action, Action::Start | Action::Restart) {
@@ -118,6 +126,19 @@ impl Model {
         }
         self.has_stop_signal |= matches!(action, Action::Terminate);
         self.run_checks();
+    }
+
+    /// Waits until a health check hangs. If a pause freezes a check that is still starting, `docker unpause` never returns.
+    fn hold_check(&self, docker: &Docker) {
+        write_check(self.name, Check::Hang);
+        until_ok(|| {
+            let processes = docker.run(&format!("top {}", self.name));
+            equal(
+                processes.contains("while read mode")
+                    && processes.lines().any(|line| line.ends_with("sleep 1")),
+                true,
+            )
+        });
     }
 
     fn is_being_checked(&self) -> bool {
