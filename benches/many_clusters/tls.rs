@@ -28,7 +28,8 @@ pub async fn secret(secrets: &Api<Secret>, member: &str) -> Secret {
 pub fn acceptor(secret: &Secret, side: Side) -> TlsAcceptor {
     let file = |name: &str| secret.data.as_ref().unwrap()[name].0.as_slice();
     let certificates = |name| CertificateDer::pem_slice_iter(file(name)).map(Result::unwrap);
-    let (provider, mut roots) = (Arc::new(quorate_etcd::crypto_provider()), RootCertStore::empty());
+    let provider = Arc::new(quorate_etcd::crypto_provider());
+    let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates(authorities_file(side)));
     let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
     let key = PrivateKeyDer::from_pem_slice(file(key_file(side))).unwrap();

@@ -225,7 +225,8 @@ impl KubernetesPlatform {
     async fn set_secret_aside(&self, secret: &Secret) -> Result<(), KubernetesError> {
         let namespace = &self.objects.namespace;
         let copy = render::former_secret(&self.objects.name, secret);
-        let (name, copy_name) = (secret.name_any(), copy.name_any());
+        let name = secret.name_any();
+        let copy_name = copy.name_any();
 
         match self.objects.writer.secret(namespace, &copy_name).await? {
             None => drop(self.objects.writer.create_secret(&copy).await?),
