@@ -6,41 +6,26 @@ use jiff::Timestamp;
 
 use super::{
     ClusterStatus,
-    ConditionType::{Asleep, Available, CertificatesReady, Degraded, Paused, Progressing, QuorumLost, Ready},
+    ConditionType::{Asleep, Available, Degraded, Paused, Progressing, QuorumLost, Ready},
     Reason,
-    applied::{obstacles, spec_applied, unfinished},
-    auth,
+    applied::{spec_applied, unfinished},
+    auth, certificates,
+    degraded::{self, POD_START_GRACE_PERIOD},
     fact::Fact,
-    format_time, join, maintenance,
-    members::problem,
-    resources,
+    join, maintenance, resources,
 };
 use crate::{
-    Decision, Member, Membership, OperationKind, PlatformKind, Process, Side, WaitingOn, World,
-    certificates::{BACKDATED, Source, awaited},
-    changes::{learners, stall, start},
-    configuration,
-    divergence::{self, Outcome},
-    elapsed,
+    Decision, Member, Membership, OperationKind, PlatformKind, Process, WaitingOn, World,
+    changes::{stall, start},
+    configuration, elapsed,
     quorum::quorum,
-    rules::{
-        authorities,
-        outage::{self, Outage},
-        resize,
-    },
+    rules::outage::{self, Outage},
     step::Step,
     view::{ListedMember, View},
-    world::CLOCKS_DIFFER,
 };
 
-/// How long an initial member may take to start before it counts as unhealthy.
-const START_GRACE_PERIOD: Duration = Duration::from_secs(10);
-/// The same on Kubernetes, which first provisions and attaches a volume, and pulls the images.
-const POD_START_GRACE_PERIOD: Duration = Duration::from_secs(60);
 /// How long the first member of a restored cluster may take to serve before that counts as an outage.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The alarm that etcd raises when it detects that a member's data differs from that of its peers.
-const CORRUPT: &str = "CORRUPT";
 
 /// What the previous status reported.
 #[derive(Clone, Copy)]
@@ -72,7 +57,7 @@ pub(super) fn all(
     }
 
     let mut applied = spec_applied(view);
-    let degraded = degraded(view, &lost, decision, now);
+    let degraded = degraded::condition(view, &lost, decision, now);
     let available = available(view, is_confirmed, &lost, was_forming || was_stopped);
     let ready = ready(view, status, decision, [&available, &applied, &degraded]);
 
@@ -90,7 +75,7 @@ pub(super) fn all(
         progressing(view, decision, &applied),
         degraded,
         applied,
-        certificates(view),
+        certificates::condition(view),
         lost,
         paused(view),
     ];
@@ -107,7 +92,7 @@ fn inactive(view: &View<'_>, now: Timestamp) -> Option<Vec<Fact>> {
         let message = "spec.asleep is true: all members are stopped and keep their data";
         let mut facts = all_false(Reason::Asleep, message);
         facts.push(Fact::new(Asleep, true, Reason::Asleep, message));
-        facts.extend([certificates(view), paused(view)]);
+        facts.extend([certificates::condition(view), paused(view)]);
         return Some(facts);
     }
 
@@ -122,7 +107,7 @@ fn inactive(view: &View<'_>, now: Timestamp) -> Option<Vec<Fact>> {
         let message =
             "the members were stopped on request and keep their data; run `quorate up` to start them";
         let mut facts = all_false(Reason::Asleep, message);
-        facts.extend([spec_applied(view), certificates(view), paused(view)]);
+        facts.extend([spec_applied(view), certificates::condition(view), paused(view)]);
         facts.extend(auth::ready(view.world, now));
         facts.extend(join::joined(view));
         return Some(facts);
@@ -230,7 +215,7 @@ fn available(view: &View<'_>, is_confirmed: bool, lost: &Fact, was_forming: bool
     if view.world.record.cluster_id.is_none() {
         return Fact::new(Available, false, Reason::Forming, "the cluster has not formed yet");
     }
-    if alarms(view).any(|(alarm, _)| alarm == CORRUPT) {
+    if degraded::has_corrupt_alarm(view) {
         let message = "the CORRUPT alarm is raised, so etcd rejects all writes";
         return Fact::new(Available, false, Reason::AlarmActive, message);
     }
@@ -319,304 +304,6 @@ fn progressing(view: &View<'_>, decision: &Decision, applied: &Fact) -> Fact {
         }
         Decision::Settled => Fact::new(Progressing, false, Reason::Settled, decision.reason()),
         _ => Fact::new(Progressing, false, Reason::Waiting, decision.reason()),
-    }
-}
-
-fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -> Fact {
-    if let Some(Outcome::Differ(hashes)) = view.world.divergence.as_ref().map(|last| &last.outcome) {
-        return Fact::new(Degraded, true, Reason::DataDiverged, divergence::describe(hashes));
-    }
-    if lost.status == Some(true) {
-        return Fact::new(Degraded, true, lost.reason, lost.message.clone());
-    }
-    if let Some(message) = describe_alarms(view, decision) {
-        return Fact::new(Degraded, true, Reason::AlarmActive, message);
-    }
-    if let Some((reason, message)) = health_problem(view, now) {
-        return Fact::new(Degraded, true, reason, message);
-    }
-    if let Some(missing) = &view.world.missing_role {
-        return Fact::new(Degraded, true, Reason::RoleMissing, missing.to_string());
-    }
-
-    let unmanaged: Vec<_> = view
-        .unmanaged()
-        .filter(|entry| entry.source_member.is_none())
-        .map(ListedMember::unmanaged_message)
-        .collect();
-    if !unmanaged.is_empty() {
-        return Fact::new(Degraded, true, Reason::AddedByHand, unmanaged.join("; "));
-    }
-
-    let has_formed = view.world.record.cluster_id.is_some();
-    if has_formed && let Some((reason, message)) = resize::shortage(view) {
-        return Fact::new(Degraded, true, reason, message);
-    }
-    if let Some(pressure) = resources::cpu(view.world) {
-        return Fact::new(Degraded, true, pressure.reason, pressure.message);
-    }
-
-    if lost.status.is_none() {
-        return Fact::unknown(Degraded, lost.reason, lost.message.clone());
-    }
-
-    let voters = view.managed_voters().count();
-    let desired = view.world.desired_size();
-    if has_formed && voters < desired {
-        let message = format!("{voters} of {desired} voters exist, and all are healthy");
-        return Fact::new(Degraded, false, Reason::AsExpected, message);
-    }
-
-    Fact::new(Degraded, false, Reason::AsExpected, "no member is unhealthy")
-}
-
-fn describe_alarms(view: &View<'_>, decision: &Decision) -> Option<String> {
-    let raised: Vec<_> = alarms(view)
-        .map(|(alarm, member)| format!("{alarm} on {}", member.name))
-        .collect();
-    if raised.is_empty() {
-        return None;
-    }
-
-    let mut message = format!("active etcd alarms: {}", raised.join(", "));
-    if alarms(view).any(|(alarm, _)| alarm == CORRUPT) {
-        message += "; to resume writes, replace the corrupt member with `quorate replace`, or run \
-                    `etcdctl alarm disarm`";
-    }
-    if let Some(advice) = maintenance::remedy(view.world, decision) {
-        message += &format!("; {advice}");
-    }
-
-    Some(message)
-}
-
-/// Describes the unhealthy hosts and members, if there are any.
-fn health_problem(view: &View<'_>, now: Timestamp) -> Option<(Reason, String)> {
-    let problems = member_problems(view, now);
-
-    let mut host_problems: Vec<_> = view.world.hosts.iter().filter_map(|host| host.problem.clone()).collect();
-    if !host_problems.is_empty() {
-        // The problem of a member may quote that of its host.
-        host_problems.retain(|host| !problems.iter().any(|member| member.contains(host)));
-        return Some((Reason::HostsUnhealthy, [host_problems, problems].concat().join("; ")));
-    }
-    if problems.is_empty() {
-        return None;
-    }
-
-    let is_planned_restart =
-        problems.len() == 1 && view.voters.iter().any(|entry| stall::is_restarting(view, entry));
-    let reason = if is_planned_restart {
-        Reason::Operation(OperationKind::Restart)
-    } else {
-        Reason::MembersUnhealthy
-    };
-    Some((reason, problems.join("; ")))
-}
-
-fn member_problems(view: &View<'_>, now: Timestamp) -> Vec<String> {
-    if view.world.record.cluster_id.is_none() {
-        let overdue = view.unlisted().filter(|member| !is_new(view, member, now));
-        return overdue.filter_map(|member| problem(view.world, member)).collect();
-    }
-
-    // If a member list is available, unlisted members are being added or removed and do not count as
-    // unhealthy.
-    let has_member_list = view.listed_members().next().is_some();
-    if has_member_list {
-        view.listed_members()
-            .filter_map(|entry| listed_member_problem(view, entry))
-            .collect()
-    } else {
-        view.unlisted().filter_map(|member| problem(view.world, member)).collect()
-    }
-}
-
-/// Describes the problem of a listed member, if it has one.
-fn listed_member_problem(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
-    let world = view.world;
-    if entry.unmanaged && world.record.open_join().is_some() && !entry.is_serving(world) {
-        return Some(format!("source member {} is not serving", entry.label()));
-    }
-
-    let member = match entry.member {
-        Some(member) => member,
-        None if entry.unmanaged || entry.listed.learner => return None,
-        None => return Some(format!("{}: the member no longer exists", entry.label())),
-    };
-    if world.findings.defragmenting.as_ref() == Some(&member.name) {
-        return None;
-    }
-
-    // A learner may be slow to start, and counts as unhealthy only if it keeps failing.
-    if entry.listed.learner {
-        return match learners::hold_reason(view, member) {
-            Some(hold) => Some(hold),
-            None if member.crash_loop_log().is_some() => problem(world, member),
-            None => None,
-        };
-    }
-
-    if !entry.is_healthy(world) || member.data.risk().is_some() {
-        return Some(problem(world, member).unwrap_or_else(|| format!("{} is not serving", member.name)));
-    }
-
-    let reason = member.closed.as_ref()?;
-    Some(format!("clients are not routed to {}: {reason}", member.name))
-}
-
-/// Returns the active alarms, each with the member that reports it.
-fn alarms<'a>(view: &View<'a>) -> impl Iterator<Item = (&'a str, &'a Member)> {
-    let members = view.listed_members().filter_map(|entry| entry.member);
-    members.flat_map(|member| {
-        let alarms = member.report.iter().flat_map(|report| &report.alarms);
-        alarms.map(move |alarm| (alarm.as_str(), member))
-    })
-}
-
-/// Returns whether an initial member is still starting up, for example waiting for its Pod or its peers.
-fn is_new(view: &View<'_>, member: &Member, now: Timestamp) -> bool {
-    let limit = if view.world.platform == PlatformKind::Kubernetes {
-        POD_START_GRACE_PERIOD
-    } else {
-        START_GRACE_PERIOD
-    };
-    !matches!(member.process, Process::Exited { .. }) && elapsed(member.created, now) < limit
-}
-
-/// Returns the `CertificatesReady` condition: whether all certificates are valid and trusted. A CA rotation
-/// is not a failure, and shows only in the reason and the message.
-fn certificates(view: &View<'_>) -> Fact {
-    let world = view.world;
-
-    let (transient, lasting): (Vec<_>, Vec<_>) = obstacles(world).partition(|obstacle| obstacle.is_transient);
-    // The first problem determines the reason, and the message covers both peer and client TLS.
-    for (status, obstacles) in [(Some(false), lasting), (None, transient)] {
-        if let Some(first) = obstacles.first() {
-            let messages: Vec<_> = obstacles.iter().map(|obstacle| obstacle.message.as_str()).collect();
-            return Fact {
-                kind: CertificatesReady,
-                status,
-                reason: first.reason,
-                message: messages.join("; "),
-            };
-        }
-    }
-
-    if tls_sides(world).next().is_none() {
-        return Fact::new(CertificatesReady, true, Reason::Disabled, "peer TLS and client TLS are disabled");
-    }
-    if let Some((reason, message)) = certificate_problem(world, view.now) {
-        return Fact::new(CertificatesReady, false, reason, message);
-    }
-
-    let rotations: Vec<_> = tls_sides(world)
-        .filter_map(|side| authorities::rotation(view, side))
-        .map(|rotation| format!("{}: {}", rotation.step, rotation.message))
-        .collect();
-    if !rotations.is_empty() {
-        return Fact::new(CertificatesReady, true, Reason::Rotating, rotations.join("; "));
-    }
-
-    Fact::new(CertificatesReady, true, Reason::AsExpected, describe_validity(world))
-}
-
-/// Returns the sides on which the spec enables TLS.
-fn tls_sides(world: &World) -> impl Iterator<Item = Side> {
-    Side::ALL
-        .into_iter()
-        .filter(|side| *world.desired.tls.get(*side) != Source::None)
-}
-
-fn certificate_problem(world: &World, now: Timestamp) -> Option<(Reason, String)> {
-    for side in tls_sides(world) {
-        if let Some(leaf) = world
-            .certificates
-            .get(side)
-            .leaf_certificates
-            .iter()
-            .find(|leaf| leaf.until <= now)
-        {
-            let message =
-                format!("the {side} certificate of {} expired at {}", leaf.holder, format_time(leaf.until));
-            return Some((Reason::Expired, message));
-        }
-    }
-
-    if let Some((description, valid_from)) = not_yet_valid(world, now) {
-        let message =
-            format!("{description} is not valid before {}; check the clocks", format_time(valid_from));
-        return Some((Reason::NotYetValid, message));
-    }
-    if let Some(message) = world.members.iter().find_map(describe_clock_skew) {
-        return Some((Reason::ClocksDiffer, message));
-    }
-
-    let message = tls_sides(world).find_map(|side| world.certificates.get(side).defect.clone())?;
-    // Only Kubernetes takes certificates from elsewhere, and only a machine reports its renewals here.
-    let reason = if world.platform == PlatformKind::Kubernetes {
-        Reason::ServersOnly
-    } else {
-        Reason::Failing
-    };
-    Some((reason, message))
-}
-
-/// Names a certificate, or else a CA, that is not valid yet, and returns when it becomes valid.
-fn not_yet_valid(world: &World, now: Timestamp) -> Option<(String, Timestamp)> {
-    for side in tls_sides(world) {
-        for leaf in &world.certificates.get(side).leaf_certificates {
-            if let Some(valid_from) = awaited(leaf.since, now) {
-                return Some((format!("the {side} certificate of {}", leaf.holder), valid_from));
-            }
-        }
-    }
-
-    for side in tls_sides(world) {
-        for ca in &world.certificates.get(side).authorities {
-            if let Some(valid_from) = awaited(ca.since, now) {
-                return Some((format!("the {side} CA {}", ca.id), valid_from));
-            }
-        }
-    }
-
-    None
-}
-
-/// Describes the skew of a member's clock, if it exceeds [`CLOCKS_DIFFER`].
-fn describe_clock_skew(member: &Member) -> Option<String> {
-    let offset = member.clock_offset?;
-    if offset.abs() <= CLOCKS_DIFFER {
-        return None;
-    }
-
-    let node = if member.node.is_empty() {
-        String::new()
-    } else {
-        format!(" (node {})", member.node)
-    };
-    let direction = if offset.is_positive() { "ahead of" } else { "behind" };
-    Some(format!(
-        "the clock of {}{node} is {} min {direction} the operator's clock; synchronize the clocks, because new \
-         certificates are backdated by only {} h and are rejected beyond that skew",
-        member.name,
-        offset.abs().as_mins(),
-        BACKDATED.as_secs() / 3600,
-    ))
-}
-
-fn describe_validity(world: &World) -> String {
-    let mut parts = Vec::new();
-    for side in tls_sides(world) {
-        if let Some(expiry) = world.certificates.get(side).expires() {
-            parts.push(format!("{side} certificates are valid until {}", format_time(expiry)));
-        }
-    }
-
-    if parts.is_empty() {
-        "no certificate is in use yet".into()
-    } else {
-        parts.join(", ")
     }
 }
 

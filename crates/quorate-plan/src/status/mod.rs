@@ -5,8 +5,10 @@
 mod applied;
 mod auth;
 pub mod backups;
+mod certificates;
 mod conditions;
 mod decision;
+mod degraded;
 mod fact;
 mod join;
 mod losses;
