@@ -100,8 +100,10 @@ impl Access {
     fn readable(&self) -> impl Iterator<Item = &Vec<u8>> {
         let role = role_of(USER);
         let has_role = self.store.users.get(USER).is_some_and(|roles| roles.contains(&role));
-        let granted = self.store.roles.get(&role).filter(|_| has_role).into_iter().flatten();
+        let granted = if has_role { self.store.roles.get(&role) } else { None };
         granted
+            .into_iter()
+            .flatten()
             .filter(|permission| permission.may != AccessLevel::Write && !permission.is_password_mark())
             .map(|permission| &permission.to)
     }

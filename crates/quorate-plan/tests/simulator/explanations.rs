@@ -71,7 +71,7 @@ const INVARIANTS: &[(&str, &str)] = &[
         "a learner is promoted only within `catch_up` entries of the newest entry",
     ),
     ("paused", "no changes are made to a paused cluster"),
-    ("what a person added is left alone", "a member that was added with etcdctl is never removed"),
+    ("unmanaged members are kept", "a member that was added with etcdctl is never removed"),
     (
         "no cluster is given up unheard",
         "a bootstrap times out only if a member responds, reports that it has no leader, or is observed \

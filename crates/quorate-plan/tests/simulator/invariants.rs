@@ -142,7 +142,7 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
             let Some(listed) = list.iter().find(|item| item.id == *id) else {
                 return Ok(());
             };
-            require(!is_unmanaged(listed), "what a person added is left alone", all)?;
+            require(!is_unmanaged(listed), "unmanaged members are kept", all)?;
             if listed.learner {
                 return Ok(());
             }

@@ -129,7 +129,7 @@ mutations! {
     /// No member looks as if it had served clients.
     ClientsForgotten: "wiped only after the removal was read back", 150;
     /// A manually added member looks like a member that Quorate created.
-    AddedByHandTakenForOwn: "what a person added is left alone", 8;
+    AddedByHandTakenForOwn: "unmanaged members are kept", 8;
     /// Unreachable members look as if they reported having no leader.
     UnheardTakenForFailed: "no cluster is given up unheard", 1192;
     /// The last report from an unreachable machine counts as current.
