@@ -145,7 +145,7 @@ impl ClientAccess {
             } else {
                 "with the users and passwords from the backup"
             };
-            notes.push(("users", format!("authentication is enabled, {users}")));
+            notes.push(("users", format!("the data has authentication enabled, {users}")));
         } else if is_enabled {
             notes.push((
                 "users",
