@@ -41,16 +41,19 @@ pub struct IncludedCas {
     pub trusted: BTreeSet<CaId>,
     /// The CA that would issue its certificates.
     pub issuer: Option<CaId>,
+    /// Whether that CA was lost when the backup was taken. A restore then takes the CAs from an earlier backup.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_lost: bool,
 }
 
 impl AccessState {
-    /// Returns whether a restore would bring back a CA that was replaced.
+    /// Returns whether a restore would bring back a CA that was replaced, or might lack the current one.
     pub(crate) fn has_replaced_ca(&self, current: &Sides<Certificates>) -> bool {
         Side::ALL.into_iter().any(|side| {
             let current = current.get(side);
             let included = self.authorities.as_ref().map(|sides| sides.get(side));
             included
-                .filter(|cas| cas.issuer.is_some() && current.issuer.is_some())
+                .filter(|cas| (cas.issuer.is_some() || cas.is_lost) && current.issuer.is_some())
                 .is_some_and(|cas| cas.issuer != current.issuer || !cas.trusted.is_subset(&current.trusted()))
         })
     }
@@ -197,4 +200,19 @@ pub enum Recording {
     Works,
     /// Changes are not being written, or the change log is behind. Holds the error message.
     Fails(String),
+}
+
+#[cfg(test)]
+#[test]
+fn a_backup_without_the_lost_ca_is_outdated_once_a_ca_signs_again() {
+    let backup = |is_lost| {
+        let client = IncludedCas { is_lost, ..IncludedCas::default() };
+        AccessState { authorities: Some(Sides { client, ..Sides::default() }), ..AccessState::default() }
+    };
+    let client = Certificates { issuer: Some(CaId("1a2b".into())), ..Certificates::default() };
+    let signing = Sides { client, ..Sides::default() };
+
+    assert!(!backup(true).has_replaced_ca(&Sides::default()), "the CA is still lost");
+    assert!(backup(true).has_replaced_ca(&signing));
+    assert!(!backup(false).has_replaced_ca(&signing), "no backup includes the user's own CA");
 }

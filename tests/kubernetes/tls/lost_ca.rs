@@ -1,6 +1,8 @@
 //! Loss and corruption of a CA that the operator manages.
 
 use k8s_openapi::api::core::v1::Secret;
+use kube::{ResourceExt, api::ObjectMeta};
+use quorate_kubernetes::labels;
 use quorate_test::{
     keys::assert_no_key_is_exposed,
     kubernetes::namespace::{TestNamespace, secret},
@@ -35,11 +37,19 @@ fn a_lost_or_corrupt_ca_is_reported_and_not_regenerated(namespace: &TestNamespac
     eventually("the lost CA is reported", || ready("False"));
     assert!(secret(namespace, "demo-peer-ca").is_none(), "the CA must not be regenerated");
     assert!(namespace.status("demo").is("Available"));
-    (stored.metadata.uid, stored.metadata.resource_version, stored.metadata.managed_fields) =
-        (None, None, None);
+
+    // The Secret comes back as `quorate backup credentials` prints it.
+    let cluster_uid = stored.labels()[labels::CLUSTER_UID].clone();
+    stored.metadata = ObjectMeta { name: Some("demo-peer-ca".into()), ..ObjectMeta::default() };
+    stored.labels_mut().insert(labels::CLUSTER.into(), "demo".into());
+    stored.labels_mut().insert(labels::CLUSTER_UID.into(), "from-backup".into());
     namespace
         .wait_for(namespace.api::<Secret>().create(&Default::default(), &stored))
         .unwrap();
+    let label = format!("{}={cluster_uid}", labels::CLUSTER_UID);
+    namespace
+        .kubectl
+        .must(&["label", "secret", "demo-peer-ca", "--overwrite", &label], "");
     eventually("the condition clears after the Secret is restored", || ready("True"));
 
     let stored = secret(namespace, "demo-client-ca").unwrap();

@@ -224,12 +224,16 @@ fn secrets(pod: &Value) -> Vec<&str> {
 fn every_pod_that_writes_encrypts_and_has_the_cas_only_on_request() {
     for included in [false, true] {
         let encryption = format!("encryption: {{recipients: [a, b], includeCredentials: {included}}}");
-        let cluster = restored(&format!("store: {{url: s3://a}}, compression: zstd, {encryption}"), 0);
+        let mut cluster = restored(&format!("store: {{url: s3://a}}, compression: zstd, {encryption}"), 0);
+        let certificates = json!({"peer": {"source": "Managed"}, "client": {"source": "Given"}});
+        cluster.status.as_mut().unwrap().certificates = serde_json::from_value(certificates).unwrap();
         let [backup, recorder, check] = pods(&cluster, &member("{size: 3}")).map(Result::unwrap);
         for pod in [backup, recorder] {
             let command = container(&pod)["command"].to_string();
             assert!(command.contains(r#""--compress","--recipients=a,b""#), "{command}");
             assert_eq!(command.contains("--include-credentials"), included);
+            assert_eq!(command.contains("--managed-peer-ca"), included);
+            assert!(!command.contains("--managed-client-ca"), "{command}");
             assert_eq!(
                 ["demo-peer-ca", "demo-client-ca"].map(|name| secrets(&pod).contains(&name)),
                 [included; 2]

@@ -60,6 +60,8 @@ pub struct PodWork {
     pub protection: Protection,
     /// Whether backups include the mounted CAs and admin password.
     pub include_credentials: bool,
+    /// See [`ClusterCredentials::is_managed`].
+    pub managed_cas: Sides<bool>,
 }
 
 /// The reason that the work of a Pod failed.
@@ -108,7 +110,7 @@ impl PodWork {
         let binaries = verify.then(|| EtcdBinaries::locate(&self.etcd)).transpose()?;
         let credentials = self
             .include_credentials
-            .then(|| cluster_credentials(&self.protection.secret))
+            .then(|| cluster_credentials(&self.protection.secret, self.managed_cas))
             .transpose()?;
         let protection = Protection { credentials, ..self.protection.clone() };
         let store = &Store::open(&self.store, &pod::settings()?)?.protected(protection);
@@ -253,12 +255,17 @@ pub fn password() -> Result<Option<Password>, FileError> {
 }
 
 /// Reads the mounted CAs and admin password.
-fn cluster_credentials(cluster_uid: &str) -> Result<ClusterCredentials, FileError> {
+fn cluster_credentials(cluster_uid: &str, is_managed: Sides<bool>) -> Result<ClusterCredentials, FileError> {
     let read = |side: Side| {
         ClusterCredentials::read_authorities(&Path::new(pod::AUTHORITIES).join(side.to_string()))
     };
     let authorities = Sides { peer: read(Side::Peer)?, client: read(Side::Client)? };
-    Ok(ClusterCredentials { authorities, password: password()?, cluster_uid: Some(cluster_uid.to_owned()) })
+    Ok(ClusterCredentials {
+        authorities,
+        is_managed,
+        password: password()?,
+        cluster_uid: Some(cluster_uid.to_owned()),
+    })
 }
 
 /// Loads TLS credentials from a mounted `kubernetes.io/tls` Secret. Returns empty credentials if a file is

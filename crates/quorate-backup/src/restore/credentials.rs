@@ -1,13 +1,16 @@
 //! Reads the credentials that go with restored data.
 //!
 //! They come from the newest backup of the history, whatever the target is. Those of an earlier backup may have been
-//! revoked since.
+//! revoked since. Only a CA that was lost at that time comes from an earlier backup, because a loss revokes nothing.
 
+use std::{collections::BTreeMap, slice};
+
+use quorate_plan::{ClusterId, Side};
 use serde::{Deserialize, Serialize};
 
 use super::{find::FoundBackup, origin::Origin};
 use crate::{
-    format::layout::Owner,
+    format::layout::{BackupLocation, Manifest, Owner},
     inheritance::{DataSource, Original},
     store::{Store, StoreError, protection::ClusterCredentials},
 };
@@ -74,29 +77,72 @@ impl Origin {
 }
 
 async fn read_newest(store: &Store, found: &FoundBackup) -> Result<SourceCredentials, StoreError> {
-    let mut newest = (found.location.cluster_id, ClusterCredentials::default(), false);
+    let backups = found.newest_backups(store).await?;
+    let mut backups = backups.iter();
 
-    for (location, manifest) in found.newest_backups(store).await? {
-        let (credentials, is_locked) = match store.secrets(&location).await {
-            Ok(secrets) => (secrets.credentials.unwrap_or_default(), false),
-            // The key may be lost, which is a reason to restore an earlier backup.
-            Err(error) if error.needs_key() => {
-                let has_credentials = manifest.access.is_some_and(|access| access.authorities.is_some());
-                (ClusterCredentials::default(), has_credentials)
-            }
-            Err(error) if error.is_unusable_object() || store.is_deleted(&location).await => continue,
-            Err(error) => return Err(error),
-        };
+    let Contents { cluster_id, mut credentials, is_locked } = read_next(store, &mut backups)
+        .await?
+        .unwrap_or_else(|| Contents::none(&found.location));
 
-        newest = (location.cluster_id, credentials, is_locked);
-        break;
+    for side in Side::ALL {
+        if credentials.has_lost_ca(side) {
+            *credentials.authorities.get_mut(side) = before_loss(store, backups.clone(), side).await?;
+        }
     }
 
-    let (cluster_id, credentials, is_locked) = newest;
     Ok(SourceCredentials::Backup {
         owner: found.location.owner.to_string(),
         is_own: found.replaces() == Some(cluster_id),
         is_locked,
         credentials: Box::new(credentials),
     })
+}
+
+/// The backups that have not been read yet, newest first.
+type Backups<'a> = slice::Iter<'a, (BackupLocation, Manifest)>;
+
+/// What one backup offers.
+struct Contents {
+    cluster_id: ClusterId,
+    credentials: ClusterCredentials,
+    is_locked: bool,
+}
+
+impl Contents {
+    fn none(location: &BackupLocation) -> Self {
+        Self { cluster_id: location.cluster_id, credentials: ClusterCredentials::default(), is_locked: false }
+    }
+}
+
+/// Reads the next backup that is not damaged or deleted.
+async fn read_next(store: &Store, backups: &mut Backups<'_>) -> Result<Option<Contents>, StoreError> {
+    for (location, manifest) in backups {
+        let mut contents = Contents::none(location);
+        match store.secrets(location).await {
+            Ok(secrets) => contents.credentials = secrets.credentials.unwrap_or_default(),
+            // The key may be lost, which is a reason to restore an earlier backup.
+            Err(error) if error.needs_key() => {
+                contents.is_locked =
+                    manifest.access.as_ref().is_some_and(|access| access.authorities.is_some());
+            }
+            Err(error) if error.is_unusable_object() || store.is_deleted(location).await => continue,
+            Err(error) => return Err(error),
+        }
+        return Ok(Some(contents));
+    }
+    Ok(None)
+}
+
+/// Returns the CAs in the last backup before their loss. If that has none, an earlier CA may have been revoked.
+async fn before_loss(
+    store: &Store,
+    mut backups: Backups<'_>,
+    side: Side,
+) -> Result<BTreeMap<String, String>, StoreError> {
+    while let Some(Contents { credentials, .. }) = read_next(store, &mut backups).await? {
+        if !credentials.has_lost_ca(side) {
+            return Ok(credentials.authorities.get(side).clone());
+        }
+    }
+    Ok(BTreeMap::new())
 }

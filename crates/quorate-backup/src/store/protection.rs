@@ -67,6 +67,9 @@ impl fmt::Debug for Protection {
 pub struct ClusterCredentials {
     /// The entries of the CAs that Quorate manages, as [`CaSet::from_entries`] reads them.
     pub authorities: Sides<BTreeMap<String, String>>,
+    /// Whether Quorate manages the CAs of a side. Without this, a lost CA would look like one that is no longer used.
+    #[serde(default, skip_serializing_if = "Sides::is_default")]
+    pub is_managed: Sides<bool>,
     /// The admin password, from which the users' passwords are derived.
     pub password: Option<Password>,
     /// The UID of the cluster that has them. Backups of earlier releases lack it.
@@ -101,8 +104,16 @@ impl ClusterCredentials {
     pub(crate) fn included_cas(&self) -> Sides<IncludedCas> {
         Sides::each(|side| {
             let certificates = CaSet::from_entries(self.authorities.get(side)).observed();
-            IncludedCas { trusted: certificates.trusted(), issuer: certificates.issuer }
+            let is_lost = self.has_lost_ca(side);
+            IncludedCas { trusted: certificates.trusted(), issuer: certificates.issuer, is_lost }
         })
+    }
+
+    /// Returns whether the cluster depends on a CA that cannot sign, because its files are missing or damaged.
+    pub(crate) fn has_lost_ca(&self, side: Side) -> bool {
+        let entries = self.authorities.get(side);
+        let is_needed = *self.is_managed.get(side) || !entries.is_empty();
+        is_needed && CaSet::from_entries(entries).issuer().is_none()
     }
 
     fn valid_entries(&self, side: Side) -> BTreeMap<String, String> {

@@ -382,7 +382,11 @@ fn writing_pod(
     // Few clusters have admin credentials, and only those whose certificates Quorate issues have CAs.
     volumes.push(optional_secret("login", &labels::login_secret(cluster), pod::LOGIN));
     if policy.is_some_and(BackupPolicy::includes_credentials) {
+        let managed_cas = status.map(ClusterStatus::managed_cas).unwrap_or_default();
         for side in Side::ALL {
+            if *managed_cas.get(side) {
+                arguments.push(format!("--managed-{side}-ca"));
+            }
             let secret = labels::authority_secret(cluster, side);
             let path = format!("{}/{side}", pod::AUTHORITIES);
             volumes.push(optional_secret(&format!("{side}-ca"), &secret, &path));

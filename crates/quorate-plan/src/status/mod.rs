@@ -38,7 +38,7 @@ pub use self::{
     unobserved::{MAX_AGE, after_failed_pass, unobserved, with_age},
 };
 use super::{
-    Decision, Member, MemberName, Membership, RuleDecision, Side, World, backups::VerifiedBackup,
+    Decision, Member, MemberName, Membership, RuleDecision, Side, Sides, World, backups::VerifiedBackup,
     certificates::Source, changes::roll, divergence::Outcome, join::Join, rules::authorities, view::View,
 };
 
@@ -239,6 +239,15 @@ pub struct Condition {
 }
 
 impl ClusterStatus {
+    /// Returns whether Quorate manages the peer CAs and the client CAs.
+    pub fn managed_cas(&self) -> Sides<bool> {
+        let Some(CertificatesStatus { peer, client }) = &self.certificates else {
+            return Sides::default();
+        };
+        let is_managed = |side: &SideStatus| side.source == Source::Managed.name();
+        Sides { peer: peer.as_ref().is_some_and(is_managed), client: client.as_ref().is_some_and(is_managed) }
+    }
+
     /// Returns the condition of type `kind`.
     pub fn condition(&self, kind: &str) -> Option<&Condition> {
         self.conditions.iter().find(|condition| condition.kind == kind)

@@ -1,6 +1,6 @@
 //! Direct access to a cluster on hosts, through its agents.
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use quorate_api::BackupStore;
 use quorate_backup::{ClusterCredentials, Protection};
@@ -65,14 +65,15 @@ pub(super) fn replica_protection(replica: &Replica) -> Result<Protection, HostsE
 
     protection(&state.cluster, secret, || {
         // A restored cluster would take the user's own CA for one that issues certificates only to administrators.
-        let authorities = Sides::each(|side| {
+        let authorities: Sides<BTreeMap<_, _>> = Sides::each(|side| {
             if state.trusts_own_ca(side) {
-                Default::default()
+                BTreeMap::new()
             } else {
                 replica.entries(side)
             }
         });
         Ok(ClusterCredentials {
+            is_managed: Sides::each(|side| !authorities.get(side).is_empty()),
             authorities,
             password: replica.password.clone(),
             cluster_uid: Some(state.cluster.uid.clone()),

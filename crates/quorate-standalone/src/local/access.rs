@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use quorate_backup::{ClusterCredentials, Protection};
 use quorate_pki::Password;
-use quorate_plan::{Member, Side, Sides};
+use quorate_plan::{Member, Side, Sides, status::ClusterStatus};
 use quorate_reconciler::Observed;
 use quorate_util::files;
 
@@ -57,8 +57,10 @@ impl BackupAccess for ClusterDir {
         let protection = protection(&record, record.uid.clone(), || {
             let read = |side| ClusterCredentials::read_authorities(&self.authorities(side));
             let authorities = Sides { peer: read(Side::Peer)?, client: read(Side::Client)? };
+            let status: Option<ClusterStatus> = files::read_yaml(&self.status())?;
             Ok(ClusterCredentials {
                 authorities,
+                is_managed: status.as_ref().map(ClusterStatus::managed_cas).unwrap_or_default(),
                 password: read_password(self)?,
                 cluster_uid: Some(record.uid.clone()),
             })

@@ -172,8 +172,12 @@ fn fingerprints(dir: &ClusterDir) -> Result<BTreeMap<Credential, Fingerprint>, F
     };
 
     let authorities = Sides { peer: read(Side::Peer)?, client: read(Side::Client)? };
-    Ok(ClusterCredentials { authorities, password: tls::read_password(dir)?, cluster_uid: None }
-        .fingerprints())
+    Ok(ClusterCredentials {
+        authorities,
+        password: tls::read_password(dir)?,
+        ..ClusterCredentials::default()
+    }
+    .fingerprints())
 }
 
 /// Moves a credential to another name, and returns its new path.
@@ -212,6 +216,7 @@ mod tests {
             authorities: Sides { peer: BTreeMap::new(), client },
             password: Some(Password::new("production")),
             cluster_uid: Some("production".into()),
+            ..ClusterCredentials::default()
         };
         SourceCredentials::Backup {
             owner: "demo".into(),

@@ -17,7 +17,7 @@ use quorate_backup::{
     store::Store,
     timeline::{Branch, Intent, Lineage, Provenance, TimelineId},
 };
-use quorate_plan::{ClusterId, EtcdVersion, backups::StoreCheck};
+use quorate_plan::{ClusterId, EtcdVersion, Sides, backups::StoreCheck};
 use quorate_telemetry::logs::{self, LogFormat, LogWriter};
 use quorate_util::shutdown::StopSignals;
 
@@ -59,6 +59,12 @@ pub(crate) struct MemberArgs {
     /// Include the cluster's CAs and admin password in backups.
     #[arg(long, requires = "recipients")]
     include_credentials: bool,
+    /// Quorate manages the peer CAs.
+    #[arg(long)]
+    managed_peer_ca: bool,
+    /// Quorate manages the client CAs.
+    #[arg(long)]
+    managed_client_ca: bool,
     /// The retention period to apply if the backup store is full.
     #[arg(long, value_name = "TIME")]
     keep_when_full: Option<String>,
@@ -219,6 +225,7 @@ impl MemberArgs {
                 credentials: None,
             },
             include_credentials: self.include_credentials,
+            managed_cas: Sides { peer: self.managed_peer_ca, client: self.managed_client_ca },
         })
     }
 }

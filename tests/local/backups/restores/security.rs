@@ -66,9 +66,9 @@ fn lose_all_members_with_an_unset_mode(tls: &str, scheme: &str) {
     }
 }
 
-#[tag(soak, go_tools)]
+#[tag(gate, go_tools)]
 #[test]
-fn a_restore_in_place_takes_lost_cas_from_the_backup() {
+fn a_lost_ca_comes_from_an_earlier_backup() {
     let dir = tempfile::tempdir().unwrap();
     let key = Key::generate(&dir.path().join("key"), &[]);
     let store = dir.path().join("store").display().to_string();
@@ -80,10 +80,13 @@ fn a_restore_in_place_takes_lost_cas_from_the_backup() {
     up.run();
     up.wait_ready(3);
     up.succeed(&["backup"]);
-    assert_eq!(up.interrupt(), Some(0));
 
     let bundle = up.dir().join("tls/ca.crt");
     let trusted = fs::read_to_string(&bundle).unwrap();
+    let client_cas = up.dir().join("tls/authorities/client");
+    fs::remove_dir_all(&client_cas).unwrap();
+    up.succeed(&["backup"]);
+    assert_eq!(up.interrupt(), Some(0));
     fs::remove_dir_all(up.dir().join("tls")).unwrap();
 
     let summary = succeeds(&restore(&up, &store, &["--yes", "--identity", &key.file]));
