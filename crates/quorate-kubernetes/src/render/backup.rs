@@ -74,6 +74,7 @@ pub fn backup_pod_with_lineage(
 
     let mut pod = writing_pod(arguments, &spec.store, status, lineage, policy, members, context)?;
     add_digest_key(&mut pod, &spec.cluster, policy);
+    add_managed_cas(&mut pod, status, policy);
     prefer_recorder_node(&mut pod, &spec.store, &spec.cluster);
     if !spec.skip_verification {
         request_scratch_space(&mut pod, status, template);
@@ -156,9 +157,10 @@ pub fn recorder(
     merge::merge(&mut pod, &json!({"spec": {"containers": [container]}}));
 
     let fingerprint = meta::fingerprint(&(&pod, template));
-    // Not part of the fingerprint, so that a growing database does not restart the recorder.
+    // Not part of the fingerprint, so that no change of the status restarts the recorder.
     request_scratch_space(&mut pod, status, template);
     add_digest_key(&mut pod, &name, Some(policy));
+    add_managed_cas(&mut pod, status, Some(policy));
 
     let mut base = json!({
         "metadata": {
@@ -382,11 +384,7 @@ fn writing_pod(
     // Few clusters have admin credentials, and only those whose certificates Quorate issues have CAs.
     volumes.push(optional_secret("login", &labels::login_secret(cluster), pod::LOGIN));
     if policy.is_some_and(BackupPolicy::includes_credentials) {
-        let managed_cas = status.map(ClusterStatus::managed_cas).unwrap_or_default();
         for side in Side::ALL {
-            if *managed_cas.get(side) {
-                arguments.push(format!("--managed-{side}-ca"));
-            }
             let secret = labels::authority_secret(cluster, side);
             let path = format!("{}/{side}", pod::AUTHORITIES);
             volumes.push(optional_secret(&format!("{side}-ca"), &secret, &path));
@@ -405,6 +403,17 @@ fn add_digest_key(pod: &mut Value, cluster: &str, policy: Option<&BackupPolicy>)
         json!({"name": labels::digest_key_secret(cluster), "key": DIGEST_KEY_ENTRY, "optional": is_optional});
     let env = json!([{"name": pod::DIGEST_KEY, "valueFrom": {"secretKeyRef": key}}]);
     merge::merge(pod, &json!({"spec": {"containers": [{"name": labels::BACKUP_CONTAINER, "env": env}]}}));
+}
+
+/// Tells a Pod that backs up the credentials which CAs it should find.
+fn add_managed_cas(pod: &mut Value, status: Option<&ClusterStatus>, policy: Option<&BackupPolicy>) {
+    if policy.is_some_and(BackupPolicy::includes_credentials)
+        && let Some(managed) = status.map(ClusterStatus::managed_cas)
+        && let Some(Value::Array(command)) = pod.pointer_mut("/spec/containers/0/command")
+    {
+        let sides = Side::ALL.into_iter().filter(|side| *managed.get(*side));
+        command.extend(sides.map(|side| json!(format!("--managed-{side}-ca"))));
+    }
 }
 
 /// Renders a Pod that runs `quorate` in the etcd image, which has the binaries that verify a backup. Each of
