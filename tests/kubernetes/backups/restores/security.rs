@@ -99,7 +99,7 @@ fn restore_snapshot_with_authentication(namespace: &TestNamespace) {
     fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
 
     let summary = namespace.quorate(&["restore", "--claim=backups/snap.db", "--yes"]);
-    assert!(summary.contains("authentication is enabled"), "{summary}");
+    assert!(summary.contains("the data has authentication enabled"), "{summary}");
     // Only an administrator can add members.
     namespace.wait_ready("demo", 3);
 }

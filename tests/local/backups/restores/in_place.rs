@@ -83,7 +83,7 @@ fn the_data_of_a_cluster_under_tls_with_authentication_is_replaced() {
     assert_eq!(state(&up), old);
     assert_eq!(member_dirs(&up.dir()), members, "no data was changed");
     let output = succeeds(&restore(&up, &url, &["--yes"]));
-    assert_contains_all(&output, &["authentication is enabled", "old data  moved to"]);
+    assert_contains_all(&output, &["the data has authentication enabled", "old data  moved to"]);
     up.run();
     up.wait_ready(3);
     assert_eq!(with_client(&up, contents::all), before);

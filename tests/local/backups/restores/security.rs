@@ -145,7 +145,7 @@ fn restore_snapshot_with_authentication(tls: &str) {
     save_snapshot_with_authentication(&up.binary, &file);
 
     let summary = succeeds(&restore(&up, file.to_str().unwrap(), &[]));
-    assert_contains_all(&summary, &["authentication is enabled"]);
+    assert_contains_all(&summary, &["the data has authentication enabled"]);
 
     // Only an administrator can add members.
     up.run();
