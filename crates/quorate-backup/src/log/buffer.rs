@@ -17,8 +17,8 @@ pub(crate) struct Buffer {
     pub done: i64,
     /// The approximate size of the changes.
     pub bytes: usize,
-    /// The segment that ends at `done`, if the store has not accepted it.
-    pub unwritten: Option<Stored>,
+    /// The segment that ends at `done`, until the store has accepted it.
+    pub sealed: Option<Stored>,
     /// The digest of the revision `done`.
     previous: u32,
     revisions: Vec<Revision>,
@@ -36,7 +36,7 @@ impl Buffer {
         Self {
             done,
             bytes: 0,
-            unwritten: None,
+            sealed: None,
             previous: 0,
             revisions: Vec::new(),
             open: true,
@@ -97,10 +97,12 @@ impl Buffer {
         }
     }
 
-    /// Returns the digests of the complete revisions.
+    /// Returns the digests of the sealed segment and of the complete revisions after it.
     pub(crate) fn digests(&self) -> Digests {
+        let sealed = self.sealed.iter().flat_map(|stored| &stored.segment.revisions);
         let complete = self.revisions.iter().filter(|revision| revision.revision <= self.complete());
-        complete
+        sealed
+            .chain(complete)
             .map(|revision| (revision.revision, revision.changes.iter().fold(0, digests::add)))
             .collect()
     }
@@ -131,12 +133,15 @@ impl Buffer {
         self.leases.insert(id, time);
     }
 
-    /// Removes and returns the unwritten segment, or else the complete revisions, if there are any.
-    pub(crate) fn take(&mut self) -> Option<Stored> {
-        if self.unwritten.is_some() {
-            return self.unwritten.take();
+    /// Moves the complete revisions into [`Self::sealed`], unless that still has a segment.
+    pub(crate) fn seal(&mut self) {
+        if self.sealed.is_none() {
+            self.sealed = self.take();
         }
+    }
 
+    /// Removes and returns the complete revisions, if there are any.
+    fn take(&mut self) -> Option<Stored> {
         let open = if self.open { self.revisions.pop() } else { None };
         let revisions = std::mem::replace(&mut self.revisions, open.into_iter().collect());
         self.bytes = 0;

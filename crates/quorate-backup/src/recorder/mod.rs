@@ -9,7 +9,7 @@ pub mod state;
 pub(crate) mod supervise;
 mod witness;
 
-use std::{convert::Infallible, path::PathBuf, time::Duration};
+use std::{convert::Infallible, path::PathBuf, sync::atomic::AtomicI64, time::Duration};
 
 use quorate_etcd::{Failure, HistoryError, MemberClient};
 use tokio::time::Instant;
@@ -49,11 +49,14 @@ pub enum RecordError {
     /// A request to the backup store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// This second member has other changes, or lags.
-    #[error("{} has not confirmed the changes", .0.endpoint().client_url)]
-    Unconfirmed(MemberClient),
-    /// No other member has confirmed the changes, so they are to be read from this one.
-    #[error("no other member has confirmed the changes, so they are read from {}", .0.endpoint().client_url)]
+    /// Two members have reported different changes at or after this revision, and no third one answers.
+    #[error(
+        "two members have reported different changes at or after revision {0}, and no third member answers; \
+         check them with `quorate status`"
+    )]
+    Disputed(i64),
+    /// The other members have different changes, so they are to be read from this one.
+    #[error("the other members have different changes, so they are read from {}", .0.endpoint().client_url)]
     Outvoted(MemberClient),
     /// The watch skipped revisions.
     #[error("the watch skipped from revision {0} to {1}; the changes will be read again")]
@@ -79,6 +82,8 @@ pub struct Recorder<'r> {
     pub(crate) flusher: Flusher,
     meter: BacklogMeter,
     scratch: PathBuf,
+    /// The last revision on which two members have disagreed.
+    disputed: AtomicI64,
 }
 
 impl<'r> Recorder<'r> {
@@ -90,6 +95,7 @@ impl<'r> Recorder<'r> {
             flusher: Flusher::default(),
             meter: BacklogMeter::default(),
             scratch: PathBuf::new(),
+            disputed: AtomicI64::new(0),
         }
     }
 
@@ -132,21 +138,16 @@ impl<'r> Recorder<'r> {
         supervisor: &impl Supervisor,
     ) -> Result<Infallible, RecordError> {
         let mut member = member.clone();
-        let mut disputed = Vec::new();
         loop {
             let mut reader = HistoryReader::new(&member, &self.scratch);
-            let result = Box::pin(self.record_from(&mut reader, &disputed, supervisor)).await;
+            let result = Box::pin(self.record_from(&mut reader, supervisor)).await;
             reader.release().await;
 
             let Err(error) = result;
-            match &error {
-                RecordError::Unconfirmed(witness) => disputed.push(witness.clone()),
-                RecordError::Outvoted(other) => {
-                    member = other.clone();
-                    disputed.clear();
-                }
-                _ => return Err(error),
-            }
+            let RecordError::Outvoted(other) = &error else {
+                return Err(error);
+            };
+            member = other.clone();
             warn!(%error, "reading the latest changes again");
             sleep(DISPUTE_INTERVAL).await;
         }
@@ -155,7 +156,6 @@ impl<'r> Recorder<'r> {
     async fn record_from(
         &self,
         reader: &mut HistoryReader<'_>,
-        disputed: &[MemberClient],
         supervisor: &impl Supervisor,
     ) -> Result<Infallible, RecordError> {
         loop {
@@ -168,7 +168,7 @@ impl<'r> Recorder<'r> {
             let mut start = starts.pop().ok_or(RecordError::NoBackup)?;
             loop {
                 let session = Session::new(self, supervisor, &timeline, reader.member, start);
-                match session.run(reader, disputed).await {
+                match session.run(reader).await {
                     Ok(()) => break,
                     Err(RecordError::History(HistoryError::Compacted(_))) => {
                         let done = session.last_stored();

@@ -5,7 +5,11 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt, stream};
+use futures::{
+    FutureExt, StreamExt,
+    future::{Fuse, FusedFuture},
+    stream,
+};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use quorate_etcd::{Change, Failure, MemberClient, WatchEvent};
@@ -23,7 +27,7 @@ use crate::{
     etcd::retry::retry_on_timeout,
     history::{DatabaseCopy, HistoryReader, PROGRESS_INTERVAL},
     inventory::check::CheckPace,
-    log::{Buffer, LATE, Mark, SegmentName, Stored},
+    log::{Buffer, Digests, LATE, Mark, SegmentName, Stored},
     store::{Store, StoreError},
     take::confirm,
     timeline::Timeline,
@@ -95,6 +99,13 @@ impl Written {
     }
 }
 
+/// The occasion on which a segment was sealed.
+struct Batch {
+    started: Instant,
+    /// The flush that the segment completes.
+    flush: Option<Ticket>,
+}
+
 /// The recording of one member, from the moment at which its history was compared with the timeline.
 pub(super) struct Session<'s, S> {
     store: &'s Store,
@@ -103,7 +114,7 @@ pub(super) struct Session<'s, S> {
     supervisor: &'s S,
     timeline: &'s Timeline,
     member: &'s MemberClient,
-    witness: Witness,
+    witness: Witness<'s>,
     written: Mutex<Written>,
 }
 
@@ -125,7 +136,7 @@ impl<'s, S: Supervisor> Session<'s, S> {
             supervisor,
             timeline,
             member,
-            witness: Witness::default(),
+            witness: Witness::new(member, &recorder.disputed),
             written: Mutex::new(written),
         }
     }
@@ -135,11 +146,7 @@ impl<'s, S: Supervisor> Session<'s, S> {
     }
 
     /// Records changes. Returns `Ok` when the member's history has to be compared with the store again.
-    pub(crate) async fn run(
-        &self,
-        reader: &mut HistoryReader<'_>,
-        disputed: &[MemberClient],
-    ) -> Result<(), RecordError> {
+    pub(crate) async fn run(&self, reader: &mut HistoryReader<'_>) -> Result<(), RecordError> {
         loop {
             for _ in 0..MAX_COPIES {
                 let last = self.last_stored();
@@ -158,21 +165,19 @@ impl<'s, S: Supervisor> Session<'s, S> {
             let watch_and_write = async {
                 match self.watch(reader, &mut buffer).await {
                     Err(
-                        error @ (RecordError::Store(_)
-                        | RecordError::Unconfirmed(_)
-                        | RecordError::Outvoted(_)),
+                        error @ (RecordError::Store(_) | RecordError::Disputed(_) | RecordError::Outvoted(_)),
                     ) => Err(error),
                     watched => {
                         // The member may have stopped permanently, and this may be the last copy of the buffered changes.
                         self.witness.confirm(&buffer.digests()).await?;
-                        Ok((self.write(&mut buffer, true).await, watched))
+                        Ok((self.write_all(&mut buffer).await, watched))
                     }
                 }
             };
             let ended = tokio::select! {
                 ended = watch_and_write => ended,
                 audited = self.audit() => return audited,
-                never = self.witness.follow(self.member, disputed, || self.last_stored()) => match never {},
+                never = self.witness.follow(|| self.last_stored()) => match never {},
             };
 
             // The watches are closed by now, so the members hold no changes for them while the store fails.
@@ -208,6 +213,7 @@ impl<'s, S: Supervisor> Session<'s, S> {
 
             if buffer.bytes >= SIZE || !buffer.is_open() {
                 self.look_up_leases(&mut buffer).await?;
+                buffer.seal();
                 if let Err(error) = self.write(&mut buffer, false).await {
                     self.retry_write(&mut buffer, error).await?;
                 }
@@ -267,50 +273,71 @@ impl<'s, S: Supervisor> Session<'s, S> {
 
         // The revision to write without delay, and the flush that this serves. Catching up is the first such goal.
         let ticket = self.flusher.ticket();
-        let mut goal: Option<(i64, Ticket)> = Some((self.confirm(buffer).await?, ticket));
+        let mut goal: Option<(i64, Ticket)> = Some((self.read_revision(buffer).await?, ticket));
+
+        // The watch continues while other members confirm a segment, because a change that is read late has no known time.
+        let mut confirmation = Box::pin(Fuse::terminated());
 
         loop {
+            let is_confirming = !confirmation.is_terminated();
             tokio::select! {
                 _ = progress.tick(), if buffer.is_open() => history.request_progress().await?,
                 _ = reads.tick() => {
                     history.request_progress().await?;
-                    match self.confirm(buffer).await {
+                    match self.read_revision(buffer).await {
                         Ok(_) => failed_reads = 0,
                         Err(_) if failed_reads < MAX_FAILED_READS => failed_reads += 1,
                         Err(error) => return Err(error),
                     }
                 }
-                ticket = self.flusher.requested(), if goal.is_none() => {
-                    goal = Some((self.confirm(buffer).await?, ticket));
+                ticket = self.flusher.requested(), if goal.is_none() && !is_confirming => {
+                    goal = Some((self.read_revision(buffer).await?, ticket));
                 }
-                event = history.next() => match event? {
+                event = history.next(), if buffer.bytes < SIZE || !is_confirming => match event? {
                     WatchEvent::Changes(changes) => add_changes(buffer, changes)?,
                     WatchEvent::UpToDate => buffer.close(),
                 },
+                batch = &mut confirmation => {
+                    let elapsed = self.store_batch(buffer, batch?).await?;
+                    due = Instant::now() + INTERVAL;
+
+                    if elapsed >= INTERVAL && reader.needs_copy(buffer.done.max(1)).await? {
+                        return Ok(());
+                    }
+                }
+            }
+            if !confirmation.is_terminated() {
+                continue;
             }
 
             let reached = goal.take_if(|(revision, _)| has_received(buffer, *revision));
             if reached.is_some() || buffer.bytes >= SIZE || due <= Instant::now() {
-                let started = Instant::now();
+                let batch = Batch { started: Instant::now(), flush: reached.map(|(_, ticket)| ticket) };
                 self.look_up_leases(buffer).await?;
-                self.witness.confirm(&buffer.digests()).await?;
-                self.write(buffer, reached.is_some()).await?;
-                due = Instant::now() + INTERVAL;
-
-                if let Some((_, ticket)) = reached {
-                    self.flusher.mark_served(ticket);
-                }
-                self.report_stored();
-
-                if started.elapsed() >= INTERVAL && reader.needs_copy(buffer.done.max(1)).await? {
-                    return Ok(());
-                }
+                buffer.seal();
+                confirmation.set(self.confirm_batch(buffer.digests(), batch).fuse());
             }
         }
     }
 
+    async fn confirm_batch(&self, digests: Digests, batch: Batch) -> Result<Batch, RecordError> {
+        self.witness.confirm(&digests).await?;
+        Ok(batch)
+    }
+
+    /// Writes the sealed segment, and returns how long ago it was sealed.
+    async fn store_batch(&self, buffer: &mut Buffer, batch: Batch) -> Result<Duration, StoreError> {
+        self.write(buffer, batch.flush.is_some()).await?;
+
+        if let Some(ticket) = batch.flush {
+            self.flusher.mark_served(ticket);
+        }
+        self.report_stored();
+        Ok(batch.started.elapsed())
+    }
+
     /// Reads and returns the cluster's revision, and looks up new leases while they still exist.
-    async fn confirm(&self, buffer: &mut Buffer) -> Result<i64, RecordError> {
+    async fn read_revision(&self, buffer: &mut Buffer) -> Result<i64, RecordError> {
         let time = Timestamp::now();
         let started = Instant::now();
         let (cluster_id, revision) = self.member.revision().await?;
@@ -332,11 +359,20 @@ impl<'s, S: Supervisor> Session<'s, S> {
         Ok(())
     }
 
-    /// Writes the complete revisions as a segment. Writes a mark if there are none, or if `force_mark` is set. A segment
-    /// that cannot be written stays in the buffer.
+    /// Writes all complete revisions, and a mark.
+    async fn write_all(&self, buffer: &mut Buffer) -> Result<(), StoreError> {
+        if buffer.sealed.is_some() {
+            self.write(buffer, false).await?;
+        }
+        buffer.seal();
+        self.write(buffer, true).await
+    }
+
+    /// Writes the sealed segment. Writes a mark if there is none, or if `force_mark` is set. A segment that cannot be
+    /// written stays in the buffer.
     async fn write(&self, buffer: &mut Buffer, force_mark: bool) -> Result<(), StoreError> {
         let timeline_dir = &self.timeline.directory;
-        let stored = buffer.take();
+        let stored = buffer.sealed.take();
 
         let mut superseded = None;
         if let Some(segment) = &stored
@@ -345,7 +381,7 @@ impl<'s, S: Supervisor> Session<'s, S> {
             match self.write_segment(&name, segment).await {
                 Ok(mark) => superseded = mark,
                 Err(error) => {
-                    buffer.unwritten = stored;
+                    buffer.sealed = stored;
                     return Err(error);
                 }
             }
