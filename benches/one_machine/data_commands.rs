@@ -2,8 +2,9 @@
 //! `QUORATE_BENCH_BESIDE`, if that is set.
 //!
 //! Each build has a cluster of its own, with three members and TLS. After a backup, a tenth of the keys changes twice, which
-//! the change log records. Memory is the peak of the command's largest process, and includes mapped files.
-//! `QUORATE_BENCH_DATA=sequential,backups` selects among the shapes of the data and the store with many backups. The section
+//! the change log records. Memory is the peak of the command's largest process, and includes mapped files. The
+//! members' growth is the largest rise of a member's anonymous memory during the command.
+//! `QUORATE_BENCH_DATA=sequential,backups` selects among the shapes of the data, `mixed` values and the store with many backups. The section
 //! `replay` measures a long change log.
 
 use std::{
@@ -82,14 +83,16 @@ struct Cost {
     name: &'static str,
     time: Duration,
     members_cpu: f64,
+    members_growth_kib: u64,
     peak_kib: u64,
 }
 
 impl Cost {
-    fn cells(&self) -> [String; 3] {
+    fn cells(&self) -> [String; 4] {
         [
             format!("{:.2} s", self.time.as_secs_f64()),
             format!("{:.1} s", self.members_cpu),
+            format!("{} MiB", self.members_growth_kib >> 10),
             format!("{} MiB", self.peak_kib >> 10),
         ]
     }
@@ -115,6 +118,13 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
         }
     }
 
+    if is_selected("mixed") {
+        for (keys, bytes) in [(1000, 250_000), (200, 1_500_000)] {
+            let title = format!("3000 small keys, and then {keys} of {bytes} bytes");
+            compare(title, &|program| mixed_values(program, binary, keys, bytes));
+        }
+    }
+
     if is_selected("backups") {
         for count in [BACKUPS, BACKUPS * 10] {
             compare(format!("{count} backups"), &|program| many_backups(program, binary, count));
@@ -123,12 +133,12 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
 }
 
 fn table(report: &mut Report, title: &str, own: &[Cost], others: Option<Vec<Cost>>) {
-    let mut head = vec![title, "time", "members' CPU", "memory"];
+    let mut head = vec![title, "time", "members' CPU", "members' growth", "memory"];
     let mut rows =
         Vec::from_iter(own.iter().map(|cost| [&[cost.name.to_owned()][..], &cost.cells()].concat()));
 
     if let Some(others) = others {
-        head.extend(["other build: time", "members' CPU", "memory", "ratio of the times"]);
+        head.extend(["other build: time", "members' CPU", "members' growth", "memory", "ratio of the times"]);
         for ((row, own), other) in rows.iter_mut().zip(own).zip(others) {
             row.extend(other.cells());
             row.push(format!("{:.2}", own.time.div_duration_f64(other.time)));
@@ -169,6 +179,35 @@ fn many_backups(program: &Path, binary: &Binary, count: i64) -> Vec<Cost> {
         time(&up, "`restore --dry-run`", quorate(&up, &["restore", "--dry-run", "--from", store])),
         time(&up, "`backup`", quorate(&up, &["backup", "--to", store])),
     ]
+}
+
+/// Measures the scans of large values that follow small ones. etcdctl is left out, because it reads all in one response.
+fn mixed_values(program: &Path, binary: &Binary, keys: u64, bytes: usize) -> Vec<Cost> {
+    let mut up = start(program, binary);
+    write(&up, &SHAPES[0], (0..3000).collect(), b'a');
+    let revision = runtime().block_on(async {
+        let mut client = contents::client(&up.dir()).await;
+        let mut revision = 0;
+        for number in 0..keys {
+            let response = client
+                .put(format!("/app/large/{number}"), vec![b'a'; bytes], None)
+                .await
+                .unwrap();
+            revision = response.header().unwrap().revision();
+        }
+        revision.to_string()
+    });
+
+    let commands: [(_, &[&str]); 2] =
+        [("`usage`", &["usage", "--sample", "0"]), ("`diff`", &["diff", "--from", &revision])];
+    let costs = commands.map(|(name, arguments)| {
+        // Memory that a member has already taken would hide its growth.
+        assert_eq!(up.interrupt(), Some(0));
+        up.run();
+        up.wait_ready(3);
+        time(&up, name, quorate(&up, arguments))
+    });
+    costs.into()
 }
 
 fn run(program: &Path, binary: &Binary, shape: &Shape, keys: u64) -> Vec<Cost> {
@@ -282,17 +321,29 @@ fn time(up: &Up, name: &'static str, mut command: Command) -> Cost {
     let errors = tempfile::NamedTempFile::new().unwrap();
 
     let cpu_before = members_cpu();
+    let memory_before = Vec::from_iter(members.iter().map(|pid| anonymous_kib(*pid)));
+    let mut members_growth_kib = 0;
     let start = Instant::now();
     let mut child = command.stdout(Stdio::null()).stderr(errors.reopen().unwrap()).spawn().unwrap();
     let mut peak_kib = 0;
     while child.try_wait().unwrap().is_none() {
         peak_kib = peak_kib.max(largest_peak_kib(child.id()));
+        for (pid, before) in members.iter().zip(&memory_before) {
+            members_growth_kib = members_growth_kib.max(anonymous_kib(*pid).saturating_sub(*before));
+        }
         sleep(MILLIS(10));
     }
     let time = start.elapsed();
 
     assert!(child.wait().unwrap().success(), "{name}: {}", fs::read_to_string(&errors).unwrap());
-    Cost { name, time, members_cpu: (members_cpu() - cpu_before).abs(), peak_kib }
+    Cost { name, time, members_cpu: (members_cpu() - cpu_before).abs(), members_growth_kib, peak_kib }
+}
+
+/// Returns the resident memory of a process without its mapped files, which the kernel can reclaim.
+fn anonymous_kib(pid: i32) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
+    line.map_or(0, |line| line.trim_end_matches("kB").trim().parse().unwrap())
 }
 
 /// Returns the highest peak among a process and its running descendants.

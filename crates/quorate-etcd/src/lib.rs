@@ -31,6 +31,7 @@ mod peer;
 mod public;
 mod ranges;
 mod replay;
+mod scan;
 pub mod snapshot;
 mod stream;
 
@@ -51,4 +52,5 @@ pub use metrics::report_in_metrics;
 pub use peer::PeerMember;
 pub use ranges::{Entry, GuardedChange, KeyRange, Page};
 pub use replay::{Pipeline, PipelineError};
+pub use scan::Scan;
 pub use stream::IdleStream;

@@ -2,13 +2,11 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use etcd_client::{CompactionOptions, GetOptions};
+use etcd_client::CompactionOptions;
 use futures::future::try_join_all;
 
-use super::{Call, MemberClient, client::Result};
+use super::{Call, KeyRange, MemberClient, Scan, client::Result};
 
-/// The target size of a page in bytes. gRPC rejects responses larger than 4 MiB.
-const PAGE_BYTES: i64 = 1 << 20;
 /// The number of prefixes that a scan keeps when it prunes its counters.
 const TRACKED_PREFIXES: usize = 1000;
 /// The number of concurrent requests that advance the log. They share one disk write on each member.
@@ -54,44 +52,37 @@ impl MemberClient {
     /// does not report their sizes.
     ///
     /// # Errors
-    /// Fails if a call fails, or a single value exceeds the maximum response size.
+    /// Fails if a call fails.
     pub async fn largest_prefixes(&self) -> Result<Vec<(String, i64)>> {
-        let mut from = vec![0];
-        let mut limit = 1;
+        let mut scan = Scan::new(KeyRange::from_prefix(b""), self.database_bytes().await);
         let mut sizes = BTreeMap::new();
 
-        loop {
-            let key = from.clone();
-            let options = GetOptions::new().with_from_key().with_serializable().with_limit(limit);
-            let page = match self
-                .grpc(Call::Scan, async move |mut etcd| etcd.kv.get(key, Some(options)).await)
-                .await
-            {
-                Err(failure) if failure.code == Some(tonic::Code::OutOfRange) && limit > 1 => {
-                    limit = 1;
+        while let Some((range, limit)) = scan.request() {
+            let page = match self.page(&range, 0, limit as i64).await {
+                Ok((.., page)) => page,
+                Err(failure) if failure.is_too_large() && limit > 1 => {
+                    scan.shrink();
                     continue;
                 }
-                page => page?,
+                Err(failure) => return Err(failure),
             };
 
-            let mut bytes = 1;
-            for pair in page.kvs() {
-                let size = i64::try_from(pair.key().len() + pair.value().len()).unwrap_or_default();
-                *sizes.entry(prefix(pair.key())).or_default() += size;
-                bytes += size;
+            for entry in scan.advance(page).into_iter().flat_map(|page| page.entries) {
+                let size = i64::try_from(entry.key.len() + entry.value.len()).unwrap_or_default();
+                *sizes.entry(prefix(&entry.key)).or_default() += size;
             }
-
-            let last = match page.kvs().last() {
-                Some(last) if page.more() => last,
-                _ => return Ok(largest(sizes, 3)),
-            };
-            from = [last.key(), &[0]].concat();
-            limit = (limit * PAGE_BYTES / bytes).clamp(1, (limit * 2).min(1000));
-
             if sizes.len() > 2 * TRACKED_PREFIXES {
                 sizes = largest(sizes, TRACKED_PREFIXES).into_iter().collect();
             }
         }
+
+        Ok(largest(sizes, 3))
+    }
+
+    /// Returns the size in use of the database, if the member reports it.
+    pub async fn database_bytes(&self) -> Option<u64> {
+        let bytes = self.report_of_ready().await.ok()?.db_size_in_use;
+        (bytes > 0).then_some(bytes.cast_unsigned())
     }
 }
 

@@ -14,7 +14,6 @@ mod error;
 mod members;
 pub mod plan;
 mod read;
-mod scan;
 mod spool;
 pub mod text;
 pub mod transfer;

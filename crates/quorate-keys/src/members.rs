@@ -97,14 +97,24 @@ impl Members {
         self.call(async |client| client.report_of_ready().await).await
     }
 
-    /// Reads a page as [`MemberClient::page`] does, and also returns the current revision.
+    /// Returns the size in use of the database, if the member that is asked first reports it.
+    pub(crate) async fn database_bytes(&self) -> Option<u64> {
+        self.clients.get(self.preferred.get())?.database_bytes().await
+    }
+
+    /// Reads a page as [`MemberClient::page`] does, and also returns the current revision. After a failure it asks for a
+    /// single key, because the size of the page may have been the cause.
     pub(crate) async fn page(
         &self,
         range: &KeyRange,
         revision: i64,
         limit: i64,
     ) -> Result<(i64, Page), KeysError> {
-        match self.call(async |client| client.page(range, revision, limit).await).await {
+        let limit = Cell::new(limit);
+        match self
+            .call(async |client| client.page(range, revision, limit.replace(1)).await)
+            .await
+        {
             Ok((id, current, page)) => {
                 self.check_cluster_id(id)?;
                 Ok((current, page))

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use futures::{Stream, stream};
-use quorate_etcd::{HistoryError, KeyRange, MemberClient, Page, WatchEvent};
+use futures::{Stream, StreamExt, stream};
+use quorate_etcd::{HistoryError, KeyRange, MemberClient, Page, Scan, WatchEvent};
 use tokio::time::{Instant, timeout_at};
 
-use crate::{error::KeysError, members::Members, scan::Scan, usage::Tally};
+use crate::{error::KeysError, members::Members, usage::Tally};
 
 /// The interval between progress requests, which keep an idle watch from timing out.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -18,7 +18,13 @@ pub fn pages<'m>(
     prefix: &[u8],
     revision: i64,
 ) -> impl Stream<Item = Result<Page, KeysError>> + use<'m> {
-    stream::try_unfold(Scan::new(KeyRange::from_prefix(prefix)), move |mut scan| async move {
+    let range = KeyRange::from_prefix(prefix);
+    let begin = async move { Scan::new(range, members.database_bytes().await) };
+    stream::once(begin).flat_map(move |scan| read(members, scan, revision))
+}
+
+fn read(members: &Members, scan: Scan, revision: i64) -> impl Stream<Item = Result<Page, KeysError>> {
+    stream::try_unfold(scan, move |mut scan| async move {
         while let Some((range, limit)) = scan.request() {
             match members.page(&range, revision, limit as i64).await {
                 Ok((_, response)) => {
