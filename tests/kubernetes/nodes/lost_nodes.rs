@@ -77,6 +77,6 @@ fn a_wiped_node_that_returns_under_its_name_does_not_prevent_a_recovery() {
         &namespace,
         &[&format!("from the data of member {survivor}"), "revisions AHEAD of the member"],
     );
-    namespace.quorate(&["recover", "--yes"]);
+    namespace.quorate(&["recover", "--yes", "--member", &survivor]);
     assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "kept");
 }

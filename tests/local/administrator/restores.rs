@@ -262,7 +262,8 @@ impl Administrator {
             site.up.delete_data(&member.name);
         }
 
-        site.succeed(&["recover", "--yes"])?;
+        // After a disk rollback, the store may be ahead of the survivor.
+        site.succeed(&["recover", "--yes", "--member", &site.ready.members[0].name])?;
         site.start()?;
         self.model.began(site.settle()?.0, self.model.now().data.clone());
         Ok(())

@@ -285,7 +285,11 @@ fn recover_advises_a_restore_when_the_change_log_is_ahead_of_the_survivor() {
     names.iter().for_each(|name| up.delete_data(name));
     let _ = fs::remove_dir_all(&data);
     fs::rename(&old, &data).unwrap();
-    let output = up.command(&["recover", "--yes", "--etcd", up.binary.path.to_str().unwrap()]);
+    let recover = ["recover", "--yes", "--etcd", up.binary.path.to_str().unwrap()];
+    let advice = format!("--member {survivor}");
+    assert_contains_all(&assert_exit_code(&up.command(&recover), 3), &["5 revisions AHEAD", &advice]);
+
+    let output = up.command(&[&recover[..], &["--member", &survivor]].concat());
     assert_contains_all(
         &assert_exit_code(&output, 0),
         &[&format!("up to revision {last}"), "5 revisions AHEAD", "you will LOSE"],

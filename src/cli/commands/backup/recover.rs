@@ -25,7 +25,8 @@ use crate::cli::{
 pub(crate) struct RecoverArgs {
     #[command(flatten)]
     pub which: ClusterArgs,
-    /// The member to recover from. Defaults to the surviving member with the most recent data.
+    /// The member to recover from. Defaults to the surviving member with the most recent data. Required if the backup
+    /// store has more recent data than that member.
     #[arg(long, value_name = "NAME")]
     pub member: Option<String>,
     #[command(flatten)]
@@ -72,7 +73,18 @@ pub(crate) async fn run<R: Restorer>(mut cluster: R, args: &RecoverArgs) -> Resu
         lines.push(format!("  last observed revision: {revision} (later writes may not have been observed)"));
     }
     if let Some(store) = store {
+        let is_store_ahead = stored_revision(&store)
+            .zip(own_revision)
+            .is_some_and(|(stored, own)| stored > own);
         lines.extend(describe_store(store, own_revision));
+
+        if is_store_ahead && args.member.is_none() {
+            lines.push(format!(
+                "refusing to discard writes that the backup store has; to recover from the member anyway, pass \
+                 --member {name}"
+            ));
+            return Err(CommandError::refused(&lines));
+        }
     }
 
     let after = own_revision
@@ -103,6 +115,14 @@ pub(crate) async fn run<R: Restorer>(mut cluster: R, args: &RecoverArgs) -> Resu
     cluster
         .replace(data, Purpose::Command(None), Deadline::after(args.timeout))
         .await
+}
+
+/// Returns the last revision that the store is known to have had.
+fn stored_revision(store: &StoreReading) -> Option<i64> {
+    match store {
+        Reading::Current(end) | Reading::Earlier { value: end, .. } => Some(end.as_ref()?.revision),
+        Reading::Failed(_) => None,
+    }
 }
 
 /// Describes what `quorate restore` would return instead of a member whose data has `own_revision`.
