@@ -128,10 +128,10 @@ impl StoreCheck {
 }
 
 impl Backups {
-    /// Drops a backup of the data that a restore has replaced, and adds the result of a check of the store.
+    /// Drops a backup of a former cluster or of the data that a restore has replaced, and adds the result of a check of the store.
     #[must_use]
     pub fn checked(self, cluster_id: Option<ClusterId>, check: Option<&StoreCheck>) -> Self {
-        let is_current = |backup: &VerifiedBackup| cluster_id.is_none_or(|id| backup.is_of(id));
+        let is_current = |backup: &VerifiedBackup| cluster_id.is_some_and(|id| backup.is_of(id));
         let known = self.newest.filter(is_current);
         let Some(check) = check else {
             return Self { newest: known, ..self };

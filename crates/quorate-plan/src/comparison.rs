@@ -4,15 +4,15 @@
 //! starts no comparison during a stop, and `changes::departure` begins no stop during a comparison.
 //!
 //! A rolling update postpones the next comparison until it has finished or has been stuck for five minutes. Repairs do
-//! not wait. The data is also compared after each replacement and at the end of a scale-out, so that a corrupt leader
-//! is found before the next independent copy is deleted.
+//! not wait. The data is also compared before a scale-out or a requested replacement, and after each, so that
+//! a corrupt leader is found before the next independent copy is deleted.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use jiff::Timestamp;
 
 use super::{
-    changes::start,
+    changes::{precheck, start},
     decision::Decision,
     divergence::{Comparison, Divergence, Outcome},
     name::MemberId,
@@ -40,18 +40,20 @@ pub fn next(world: &World, decision: &Decision, now: Timestamp) -> Option<Compar
 
 /// Returns the comparison to run, if one is due. Data is compared periodically, and when the cluster has a new voter.
 ///
-/// Returns `None` while any voter is drained or unresponsive. Two comparisons do not wait for such voters, because
-/// removals wait for them: the first one, and the one that finds out whether the operator still lacks its role.
+/// Returns `None` while any voter is drained or unresponsive. Three comparisons do not wait for such voters, because
+/// changes wait for them: the first one, a precheck, and the one that finds out whether the operator still lacks its role.
 pub fn due(world: &World, now: Timestamp) -> Option<Comparison> {
     let view = confirmed_view(world, now)?;
     let voters: BTreeSet<_> = compared_voters(&view).map(|entry| entry.listed.id).collect();
 
     let last = world.divergence.as_ref();
-    if last.is_some_and(|last| !is_outdated(&view, last, &voters)) {
+    let is_precheck = precheck::is_pending(&view);
+    if !is_precheck && last.is_some_and(|last| !is_outdated(&view, last, &voters)) {
         return None;
     }
 
-    let is_awaited = last.is_none_or(|last| last.outcome == Outcome::Forbidden && is_old(&view, last));
+    let is_awaited =
+        is_precheck || last.is_none_or(|last| last.outcome == Outcome::Forbidden && is_old(&view, last));
     let mut members = Vec::new();
     for entry in compared_voters(&view) {
         let is_leaving = entry.member.is_some_and(|member| is_in_planned_stop(&view, member));

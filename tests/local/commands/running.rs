@@ -65,6 +65,7 @@ fn the_status_matches_the_crd(up: &Up) {
         [
             "backup",
             "dailyGrowth",
+            "dataDisputed",
             "dataDiverged",
             "decision",
             "join",

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{obstacles, outgoing, recreate, template};
+use super::{majority, obstacles, outgoing, precheck, recreate, template};
 use crate::{
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
     links,
@@ -202,7 +202,7 @@ pub(crate) fn yield_to_comparison(
 }
 
 /// The wait is the same before and during a comparison, so that its start causes no write of the status.
-fn wait_for_comparison(operation: Operation, cause: &str) -> Decision {
+pub(crate) fn wait_for_comparison(operation: Operation, cause: &str) -> Decision {
     let reason = format!("{cause}; waiting until the members' data has been compared");
     Decision::wait(WaitingOn::Evidence, operation, reason)
 }
@@ -225,14 +225,14 @@ pub(crate) fn decide_after_comparison(
     decision
 }
 
-/// Returns a wait if the members' data has not been compared yet.
+/// Returns a wait if the members' data has not been compared yet, or not since a requested replacement began.
 pub(crate) fn await_comparison(
     view: &View<'_>,
     entry: &ListedMember<'_>,
     purpose: Purpose,
     cause: &str,
 ) -> Option<Decision> {
-    if view.world.divergence.is_some() {
+    if view.world.divergence.is_some() && !precheck::is_pending(view) {
         return None;
     }
 
@@ -315,8 +315,8 @@ fn back_since(member: &Member, counts_only_start: bool) -> Option<Timestamp> {
     }
 }
 
-/// Transfers leadership to the oldest healthy voter that is not due for a move, which is the last to be taken down
-/// itself. That voter must be [connected](links) to the other followers.
+/// Transfers leadership to the oldest healthy voter that is neither due for a move nor corrupt, which is the last
+/// to be taken down itself. That voter must be [connected](links) to the other followers.
 pub(crate) fn transfer_leadership(
     view: &View<'_>,
     entry: &ListedMember<'_>,
@@ -326,10 +326,16 @@ pub(crate) fn transfer_leadership(
     let candidate = view
         .healthy()
         .filter(|other| other.listed.id != entry.listed.id && links::missing(view, other).is_none())
-        .filter_map(|other| other.member.map(|member| (other.listed.id, member)))
+        .filter_map(|other| Some((other, other.member?)))
         .filter(|(_, member)| member.draining.is_none())
-        .min_by_key(|(_, member)| (outgoing::cause(view.world, member).is_some(), member.created))
-        .map(|(id, member)| (id, member.name.clone()));
+        .min_by_key(|(other, member)| {
+            (
+                majority::is_outvoted(view, other),
+                outgoing::cause(view.world, member).is_some(),
+                member.created,
+            )
+        })
+        .map(|(other, member)| (other.listed.id, member.name.clone()));
 
     // During a migration, prefer a source member: source members stay while any of Quorate's members leaves.
     let source = view.healthy().find(|other| other.unmanaged && !entry.unmanaged);

@@ -11,7 +11,7 @@ use super::{
     departure::{self, Purpose},
     learners, obstacles,
     outgoing::{self, Cause, Outgoing},
-    reservation, roll, start,
+    precheck, reservation, roll, start,
 };
 use crate::{
     decision::{Decision, Operation, OperationKind, WaitingOn},
@@ -86,6 +86,9 @@ pub(crate) fn begin(view: &View<'_>, causes: &[Cause]) -> Option<Move> {
             } else {
                 Move::Advancing(wait)
             }
+        }
+        Room::Ready(successor) if precheck::is_pending(view) => {
+            Move::Advancing(departure::wait_for_comparison(operation(successor), &reason))
         }
         Room::Ready(successor) => Move::Advancing(Decision::act(
             operation(successor),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::{
     changes::{
         departure::{self, Purpose},
+        majority,
         moves::{self, Move},
         outgoing::{self, Cause, Outgoing},
         roll,
@@ -125,10 +126,27 @@ fn is_stranded(view: &View<'_>, voter: &Outgoing<'_>) -> bool {
 /// no successor copies from it.
 pub(crate) fn replace_healthy(view: &View<'_>) -> Option<Decision> {
     if view.data_differs() {
-        return requested(view, view.healthy()).map(|outgoing| remove(view, outgoing));
+        return wrong_by_request(view).map(|outgoing| remove(view, outgoing));
     }
 
     moves::begin(view, &[Cause::Rescue, Cause::Request, Cause::Drain])?.advancing()
+}
+
+/// Returns a voter that the administrator has declared to be wrong. A request may be older than the finding, so it
+/// overrules a clear majority only if that whole majority is to be replaced, and Quorate does not decide by itself.
+fn wrong_by_request<'a>(view: &View<'a>) -> Option<Outgoing<'a>> {
+    let (outvoted, rest): (Vec<_>, Vec<_>) =
+        view.voters.iter().partition(|entry| majority::is_outvoted(view, entry));
+    let is_requested =
+        |entry: &&ListedMember<'_>| entry.member.is_some_and(|member| member.replace_requested);
+    let is_overruled = !view.world.may_outvote() && rest.iter().all(is_requested);
+
+    let candidates = if outvoted.is_empty() || (is_overruled && !outvoted.iter().any(is_requested)) {
+        rest
+    } else {
+        outvoted
+    };
+    requested(view, candidates.into_iter().filter(|entry| entry.is_healthy(view.world)))
 }
 
 /// Moves the next misplaced voter.

@@ -3,15 +3,13 @@
 use crate::{
     changes::{
         departure::{self, Purpose},
-        moves, obstacles, reservation, start,
+        majority, moves, obstacles, reservation, start,
     },
     decision::{Decision, Operation, OperationKind, WaitingOn},
-    divergence::{self, Outcome},
-    name::MemberName,
-    quorum::quorum,
+    divergence::Outcome,
     retries,
     view::{ListedMember, View},
-    world::{ClusterState, Failure, Member, World, waited},
+    world::{Failure, Member, World, waited},
 };
 
 /// Replaces a voter whose data is lost or corrupt. The voter is removed first, and its replacement is added
@@ -91,37 +89,16 @@ fn unhealthy_cause(world: &World, member: &Member) -> String {
 /// Replaces a voter whose data differs from that of a quorum. The leader goes first, because it would copy
 /// its data to new members.
 pub(crate) fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
-    let Outcome::Differ(hashes) = &view.world.divergence.as_ref()?.outcome else {
-        return None;
-    };
     if !view.world.may_outvote() {
         return None;
     }
 
-    let entry = view
-        .voters
-        .iter()
-        .filter(|entry| is_outvoted(view, hashes, entry))
+    let entry = majority::outvoted(view)
+        .into_iter()
         .min_by_key(|entry| (!entry.is_drained(), view.leader() != Some(entry.listed.id)))?;
 
-    let reason = format!("replacing {}: {}", entry.label(), divergence::describe(hashes));
-    Some(replace(view, entry, &reason))
-}
-
-/// Returns whether an independent quorum agrees on a hash other than that of `voter`.
-fn is_outvoted(view: &View<'_>, hashes: &[(MemberName, u32)], voter: &ListedMember<'_>) -> bool {
-    let Some(own_hash) = find_hash(hashes, voter) else {
-        return false;
-    };
-
-    hashes.iter().filter(|(_, hash)| *hash != own_hash).any(|(_, hash)| {
-        let agreeing = view.voters.iter().filter(|entry| find_hash(hashes, entry) == Some(*hash));
-        is_independent_quorum(view, agreeing, voter)
-    })
-}
-
-fn find_hash(hashes: &[(MemberName, u32)], entry: &ListedMember<'_>) -> Option<u32> {
-    hashes.iter().find(|(name, _)| entry.is(name)).map(|(_, hash)| *hash)
+    let reason = format!("replacing {}: {}", entry.label(), majority::describe(view));
+    Some(replace(view, &entry, &reason))
 }
 
 /// Replaces a voter that fails etcd's initial corruption check, once the hashes of all other voters match.
@@ -133,40 +110,13 @@ pub(crate) fn replace_outvoted(view: &View<'_>) -> Option<Decision> {
 
     let other_ids = others.iter().map(|entry| entry.listed.id).collect();
     let others_agree = comparison.outcome == Outcome::Agree && comparison.voters == other_ids;
-    if !others_agree || !is_independent_quorum(view, others.into_iter(), entry) {
+    if !others_agree || !majority::is_independent_quorum(view, others.into_iter(), entry) {
         return None;
     }
 
     let reason =
         format!("replacing {}: its data differs from that of all other voters, which agree", entry.label());
     Some(replace(view, entry, &reason))
-}
-
-/// Returns whether the `agreeing` voters form a quorum of independent copies against `divergent`. A joining member
-/// copies the leader's data, correct or not, so it counts against an older member only if the hashes of all
-/// voters have matched since it joined.
-fn is_independent_quorum<'s>(
-    view: &View<'_>,
-    agreeing: impl Iterator<Item = &'s ListedMember<'s>>,
-    divergent: &ListedMember<'_>,
-) -> bool {
-    let witnesses = agreeing
-        .filter_map(|entry| entry.member)
-        .filter(|member| is_independent_copy(view.world, member, divergent));
-    witnesses.count() >= quorum(view.voters.len())
-}
-
-fn is_independent_copy(world: &World, member: &Member, divergent: &ListedMember<'_>) -> bool {
-    let was_verified = world.findings.agreed.is_some_and(|agreed| member.created <= agreed);
-    let is_not_newer = divergent.member.is_some_and(|divergent| member.created <= divergent.created);
-    is_initial_member(member) || was_verified || is_not_newer
-}
-
-fn is_initial_member(member: &Member) -> bool {
-    member
-        .admission
-        .as_ref()
-        .is_some_and(|admission| admission.state == ClusterState::New)
 }
 
 /// Blocks planned changes while it is unknown which data is correct. A member is removed only on request.
@@ -176,6 +126,6 @@ pub(crate) fn wait_while_data_differs(view: &View<'_>) -> Option<Decision> {
     }
 
     let reason = "the members have different data, so planned changes are on hold; compare their data, and \
-                  then run `quorate replace` on the member whose data is wrong";
+                  then run `quorate replace` on each member whose data is wrong";
     Some(Decision::wait(WaitingOn::Administrator, None, reason))
 }

@@ -3,7 +3,7 @@
 use crate::{
     changes::{
         departure::{self, Purpose},
-        obstacles, outgoing, recreate, reservation,
+        obstacles, outgoing, precheck, recreate, reservation,
         surplus::surplus,
         template,
     },
@@ -184,6 +184,9 @@ fn grow(view: &View<'_>) -> Option<Decision> {
         let name = &member.name;
         let operation = operation(name.clone(), Some(member.created));
         let Some(cause) = reservation::delay(world, member) else {
+            if precheck::is_pending(view) {
+                return Some(departure::wait_for_comparison(operation, &reason));
+            }
             return Some(Decision::act(operation, vec![reservation::add_learner(world, member)], reason));
         };
         if unreserved.is_empty() {

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::{
     ClusterStatus,
-    ConditionType::{BackedUp, Recording, Restored},
+    ConditionType::{BackedUp, Degraded, Recording, Restored},
     Reason, amount,
     fact::Fact,
 };
@@ -17,6 +17,21 @@ use crate::{
 pub const RESTORED: &str = Restored.name();
 
 impl ClusterStatus {
+    /// Returns why no backup can be confirmed. Two members that agree prove nothing if one is a copy of the other.
+    pub fn backup_refusal(&self) -> Option<String> {
+        if !self.data_disputed {
+            return None;
+        }
+
+        let finding = self
+            .get(Degraded)
+            .map_or("the members have different data", |condition| &condition.message);
+        Some(format!(
+            "no backup can be confirmed: {finding}; replace the members whose data is wrong, or pass \
+             --skip-verification to back up one of them"
+        ))
+    }
+
     /// Returns the size of the newest backup, if it lacks a change that only another backup can store.
     pub fn outdated_backup_bytes(&self) -> Option<i64> {
         let condition = self.get(BackedUp)?;

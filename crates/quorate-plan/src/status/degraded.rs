@@ -7,8 +7,7 @@ use jiff::Timestamp;
 use super::{ConditionType::Degraded, Reason, fact::Fact, maintenance, members::problem, resources};
 use crate::{
     Decision, Member, OperationKind, PlatformKind, Process,
-    changes::{learners, stall},
-    divergence::{self, Outcome},
+    changes::{learners, majority, stall},
     elapsed,
     rules::resize,
     view::{ListedMember, View},
@@ -23,8 +22,8 @@ const CORRUPT: &str = "CORRUPT";
 
 /// Returns the condition with the gravest problem. `lost` is the `QuorumLost` condition.
 pub(super) fn condition(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -> Fact {
-    if let Some(Outcome::Differ(hashes)) = view.world.divergence.as_ref().map(|last| &last.outcome) {
-        return Fact::new(Degraded, true, Reason::DataDiverged, divergence::describe(hashes));
+    if view.data_differs() {
+        return Fact::new(Degraded, true, Reason::DataDiverged, majority::describe(view));
     }
     if lost.status == Some(true) {
         return Fact::new(Degraded, true, lost.reason, lost.message.clone());

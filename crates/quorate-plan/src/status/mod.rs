@@ -38,8 +38,14 @@ pub use self::{
     unobserved::{MAX_AGE, after_failed_pass, unobserved, with_age},
 };
 use super::{
-    Decision, Member, MemberName, Membership, RuleDecision, Side, Sides, World, backups::VerifiedBackup,
-    certificates::Source, changes::roll, divergence::Outcome, join::Join, rules::authorities, view::View,
+    Decision, Member, MemberName, Membership, RuleDecision, Side, Sides, World,
+    backups::VerifiedBackup,
+    certificates::Source,
+    changes::{majority, roll},
+    divergence::Outcome,
+    join::Join,
+    rules::authorities,
+    view::{View, confirmed_view},
 };
 
 /// The status of an EtcdCluster.
@@ -112,6 +118,9 @@ pub struct ClusterStatus {
     /// Whether the members were found to have different data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub data_diverged: bool,
+    /// Whether no quorum of independent members agrees on the data. No verified backup is taken meanwhile.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub data_disputed: bool,
     /// Whether etcd refuses Quorate's requests because Quorate's user lacks the root role.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub role_missing: bool,
@@ -273,6 +282,7 @@ impl ClusterStatus {
             .divergence
             .as_ref()
             .is_some_and(|last| matches!(last.outcome, Outcome::Differ(_)));
+        self.data_disputed = confirmed_view(world, now).is_some_and(|view| majority::is_missing(&view));
     }
 
     /// Returns whether the members were found to have different data.

@@ -62,6 +62,7 @@ fn without_explanations(mut status: ClusterStatus) -> ClusterStatus {
     status.restore = None;
     status.rejections.clear();
     status.data_diverged = false;
+    status.data_disputed = false;
     status.role_missing = false;
     status.operator_lease = None;
     status

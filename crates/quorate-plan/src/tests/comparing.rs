@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::builder::*;
 use crate::{
-    MemberId, World,
+    ClusterState, Member, MemberId, Step, World,
     comparison::{due, next},
     divergence::{Divergence, Outcome},
 };
@@ -144,4 +144,95 @@ fn a_repair_does_not_wait_for_a_comparison() {
     assert!(!repair.steps().is_empty());
 
     assert_eq!(world.with(|world| world.is_comparing = true).decide(), repair);
+}
+
+fn request(member: &mut Member) {
+    member.replace_requested = true;
+}
+
+/// Returns a cluster of three that was compared a while ago, and has just reserved a member.
+fn with_new_member(change: impl FnOnce(World) -> World) -> World {
+    change(last(Outcome::Agree, 20, Duration::ZERO))
+        .successor(None)
+        .with(|world| world.members.last_mut().unwrap().created = ago(2))
+}
+
+fn scaled(world: World) -> World {
+    world.with(|world| world.desired.size = cluster(3, 5).desired.size)
+}
+
+fn adds_learner(world: &World) -> bool {
+    matches!(world.decide().steps(), [Step::AddLearner { .. }])
+}
+
+#[test]
+fn the_data_is_compared_before_a_scale_out_or_a_requested_replacement() {
+    for change in [scaled, |world: World| world.change(2, request)] {
+        let world = || with_new_member(change);
+        world().waits_for("data has been compared");
+        assert!(next(&world(), &world().decide(), second(NOW)).is_some());
+
+        for outcome in [Outcome::Agree, Outcome::Unclear("one is slow".into())] {
+            let compared =
+                world().with(|world| world.divergence = last(outcome, 1, Duration::ZERO).divergence);
+            assert!(adds_learner(&compared) && due(&compared, second(NOW)).is_none());
+        }
+
+        let without_result = world().with(|world| {
+            world.divergence = None;
+            world.members.last_mut().unwrap().created = ago(60);
+        });
+        assert!(adds_learner(&without_result));
+    }
+}
+
+#[test]
+fn a_repair_and_the_growth_after_a_restore_are_not_compared_first() {
+    for voters in [&[1][..], &[1, 2, 3, 8, 9]] {
+        let world = with_new_member(scaled).with(|world| {
+            world.divergence.as_mut().unwrap().voters = voters.iter().copied().map(MemberId).collect()
+        });
+        assert!(adds_learner(&world), "{voters:?}");
+    }
+}
+
+/// Returns a cluster whose members have these hashes. Member 1 leads.
+fn with_hashes(hashes: [u32; 3]) -> World {
+    let outcome = Outcome::Differ((1..).map(name).zip(hashes).collect());
+    last(outcome, 1, Duration::ZERO).with(|world| world.findings.agreed = Some(ago(100)))
+}
+
+#[test]
+fn a_request_does_not_give_a_corrupt_leader_the_majority() {
+    let corrupt_leader = || with_hashes([7, 1, 1]).change(2, request);
+    let manual = || corrupt_leader().with(|world| world.desired.maintenance.replace_corrupt = false);
+
+    for (case, world, leaving) in [
+        ("Quorate decides", corrupt_leader(), Some(1)),
+        ("the administrator has yet to decide", manual(), None),
+        ("the administrator names the leader", manual().change(1, request), Some(1)),
+        ("the administrator names the whole majority", manual().change(3, request), Some(2)),
+        ("there is no majority", with_hashes([7, 1, 2]).change(2, request), Some(2)),
+    ] {
+        let steps = Vec::from_iter(leaving.map(|serial| Step::Drain { name: name(serial) }));
+        assert_eq!(world.decide().steps(), steps, "{case}");
+    }
+}
+
+fn backup_refusal(world: &World) -> Option<String> {
+    let mut status = world.status();
+    status.add_ruling(world, &crate::apply_rules(world, second(NOW)), second(NOW));
+    status.backup_refusal()
+}
+
+#[test]
+fn a_copy_of_the_leader_confirms_no_backup() {
+    assert_eq!(backup_refusal(&with_hashes([7, 1, 7])), None, "the majority is independent");
+
+    let copied = with_hashes([7, 1, 7]).change(3, |member| {
+        member.created = ago(50);
+        member.admission.as_mut().unwrap().state = ClusterState::Existing;
+    });
+    let refusal = backup_refusal(&copied).unwrap();
+    assert!(refusal.contains(&format!("no second opinion: {};", name(3))), "{refusal}");
 }
