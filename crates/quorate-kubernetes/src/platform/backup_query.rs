@@ -22,10 +22,7 @@ use tracing::warn;
 use super::formed::formed;
 use crate::{
     api_server::cluster::ClusterObjects,
-    cache::{
-        partial_types::Pod,
-        pod_progress::{PodProgress, progress},
-    },
+    cache::{partial_types::Pod, pod_progress::PodProgress},
     labels,
     render::{self, RenderContext},
 };
@@ -111,7 +108,10 @@ impl BackupQuery {
             .await
             .map_err(|error| error.to_string())?;
 
-        let progress = pod.filter(|pod| pod.uid() == uid).as_ref().map(progress);
+        let progress = match pod.filter(|pod| pod.uid() == uid) {
+            Some(pod) => Some(objects.writer.explained_progress(&pod).await),
+            None => None,
+        };
         let is_refused = matches!(progress, Some(PodProgress::Exited { code: EXIT_REFUSED, .. }));
         let answer = match progress {
             Some(PodProgress::Starts(reason)) => return Err(self.describe(&format!("Pod {name}: {reason}"))),
