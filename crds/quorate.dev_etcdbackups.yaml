@@ -68,7 +68,8 @@ spec:
                 description: >-
                   Customizes the backup Pod. The metadata and spec are applied to the generated
                   Pod as a strategic merge patch. The container is named "backup". Set
-                  serviceAccountName to use a cloud workload identity.
+                  serviceAccountName to use a cloud workload identity. Defaults to spec.backup.podTemplate of
+                  the EtcdCluster.
                 nullable: true
                 properties:
                   metadata:

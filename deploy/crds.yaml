@@ -70,7 +70,8 @@ spec:
                 description: >-
                   Customizes the backup Pod. The metadata and spec are applied to the generated
                   Pod as a strategic merge patch. The container is named "backup". Set
-                  serviceAccountName to use a cloud workload identity.
+                  serviceAccountName to use a cloud workload identity. Defaults to spec.backup.podTemplate of
+                  the EtcdCluster.
                 nullable: true
                 properties:
                   metadata:
@@ -1897,6 +1898,11 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              dataDisputed:
+                description: >-
+                  Whether no quorum of independent members agrees on the data. No verified backup
+                  is taken meanwhile.
+                type: boolean
               dataDiverged:
                 description: Whether the members were found to have different data.
                 type: boolean

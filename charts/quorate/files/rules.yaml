@@ -171,6 +171,8 @@ groups:
   - alert: EtcdBackupFailed
     expr: >-
       max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="BackedUp"}) == 0
+      unless on (etcd_namespace, etcd_cluster)
+      (quorate_backup_outdated == 1 and time() - quorate_backup_last_success_timestamp_seconds < 600)
       unless on (etcd_namespace, etcd_cluster) quorate_cluster_condition{condition="Asleep"} == 1
     for: 10m
     labels: {severity: warning}

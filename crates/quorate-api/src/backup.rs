@@ -56,6 +56,7 @@ pub struct EtcdBackupSpec {
     pub keep: Option<String>,
     /// Customizes the backup Pod. The metadata and spec are applied to the generated Pod as a strategic merge
     /// patch. The container is named "backup". Set serviceAccountName to use a cloud workload identity.
+    /// Defaults to spec.backup.podTemplate of the EtcdCluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Template>")]
     pub pod_template: Option<serde_json::Value>,
@@ -108,6 +109,18 @@ pub struct BackupPolicy {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Template>")]
     pub pod_template: Option<serde_json::Value>,
+}
+
+impl EtcdBackupSpec {
+    /// Returns the Pod template of this backup, or else that of the cluster's `policy`.
+    pub fn effective_template<'t>(
+        &'t self,
+        policy: Option<&'t BackupPolicy>,
+    ) -> Option<&'t serde_json::Value> {
+        self.pod_template
+            .as_ref()
+            .or(policy.and_then(|policy| policy.pod_template.as_ref()))
+    }
 }
 
 impl BackupPolicy {

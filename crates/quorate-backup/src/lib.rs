@@ -63,7 +63,7 @@ pub use self::{
     take::{
         BackupError, LiveCluster,
         confirm::sources,
-        job::{Job, Outcome, Periods},
+        job::{BackupKind, Job, Outcome, Periods},
         source,
     },
 };

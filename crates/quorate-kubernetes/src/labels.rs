@@ -110,6 +110,8 @@ pub(crate) const SCHEDULED: &str = "quorate.dev/scheduled";
 /// Label on a scheduled EtcdBackup that was created because the change log got long. The value is the backup's
 /// retention period in seconds.
 pub const EXTRA: &str = "quorate.dev/extra";
+/// Label on a scheduled EtcdBackup that was created because users or CAs have changed.
+pub const INTERIM: &str = "quorate.dev/interim";
 /// The Pod condition of the readiness gate. It is true when the cluster has formed and the member is a voter
 /// that is not leaving.
 pub const IN_SERVICE: &str = "quorate.dev/in-service";

@@ -238,6 +238,13 @@ fn encode_backups(page: &mut Page<'_, '_>) -> fmt::Result {
     let help = "Size of the newest verified backup";
     page.cluster("backup_last_success_size_bytes", help, |facts| Some(facts.status.backup.as_ref()?.bytes))?;
 
+    let help =
+        "1 if users or CAs have changed since the newest backup, and an interim backup is due, otherwise 0";
+    page.cluster("backup_outdated", help, |facts| {
+        facts.status.backup.as_ref()?;
+        Some(facts.status.outdated_backup_bytes().is_some().into())
+    })?;
+
     let help = "Number of revisions in the change log since the newest backup, which a restore replays";
     page.cluster("backup_backlog_revisions", help, |facts| facts.backlog()?.revisions().try_into().ok())?;
 

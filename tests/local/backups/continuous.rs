@@ -149,16 +149,26 @@ fn a_point_in_time_is_restored(minor: Minor) {
     assert_contains_all(&output, &[&format!("up to revision {early}, ")]);
 }
 
-#[tag(soak)]
+#[tag(gate, slow)]
 #[test]
-fn a_change_of_users_makes_a_backup_due() {
+fn a_change_of_users_gets_a_backup_that_the_next_one_supersedes() {
     let store = tempfile::tempdir().unwrap();
     let up = recorded(Minor::V3_6, store.path());
+    let before = put(&up, "before").to_string();
+    wait_recorded(store.path(), put(&up, "later"));
+    let preview = || up.succeed(&["restore", "--dry-run", "--at", &before]);
+    assert!(!preview().contains("users, roles or passwords"));
+
     with(&up, &format!("{}, auth: {{mode: Enabled}}", policy(store.path())));
 
     wait_for(&up, "BackedUp", "False", &["users, roles or passwords have changed"]);
     up.wait("another backup", quorate_test::SECONDS(180), |status| status.is("BackedUp"));
-    assert_eq!(manifests(store.path()).len(), 2);
+    let kinds = || Vec::from_iter(manifests(store.path()).iter().map(|(_, manifest)| manifest.is_interim));
+    assert_eq!(kinds(), [false, true]);
+
+    up.succeed(&["backup"]);
+    assert_eq!(kinds(), [false, false]);
+    assert_contains_all(&preview(), &["users, roles or passwords changed before the next backup"]);
 }
 
 #[tag(gate)]

@@ -63,6 +63,25 @@ tests:
         summary: 'The last backup of etcd cluster demo in prod failed'
         description: 'A backup could not be taken or failed verification, or the backup store no longer has it. The BackedUp condition gives the cause.'
         runbook_url: docs/runbooks/EtcdBackupFailed.md
+- name: users change all the time, and the interim backups of one cluster stop
+  interval: 1m
+  input_series:
+  - {series: 'quorate_cluster_condition{condition="BackedUp", etcd_namespace="prod", etcd_cluster="demo"}', values: '0x30'}
+  - {series: 'quorate_cluster_condition{condition="BackedUp", etcd_namespace="prod", etcd_cluster="fresh"}', values: '0x30'}
+  - {series: 'quorate_backup_outdated{etcd_namespace="prod", etcd_cluster="demo"}', values: '1x30'}
+  - {series: 'quorate_backup_outdated{etcd_namespace="prod", etcd_cluster="fresh"}', values: '1x30'}
+  - {series: 'quorate_backup_last_success_timestamp_seconds{etcd_namespace="prod", etcd_cluster="demo"}', values: '0x30'}
+  - {series: 'quorate_backup_last_success_timestamp_seconds{etcd_namespace="prod", etcd_cluster="fresh"}', values: '0+60x30'}
+  alert_rule_test:
+  - {eval_time: 15m, alertname: EtcdBackupFailed}
+  - eval_time: 30m
+    alertname: EtcdBackupFailed
+    exp_alerts:
+    - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
+      exp_annotations:
+        summary: 'The last backup of etcd cluster demo in prod failed'
+        description: 'A backup could not be taken or failed verification, or the backup store no longer has it. The BackedUp condition gives the cause.'
+        runbook_url: docs/runbooks/EtcdBackupFailed.md
 - name: a sleeping cluster has no backup alerts until it wakes up
   interval: 10m
   input_series:

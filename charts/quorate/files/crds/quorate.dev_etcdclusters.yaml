@@ -1660,6 +1660,11 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              dataDisputed:
+                description: >-
+                  Whether no quorum of independent members agrees on the data. No verified backup
+                  is taken meanwhile.
+                type: boolean
               dataDiverged:
                 description: Whether the members were found to have different data.
                 type: boolean

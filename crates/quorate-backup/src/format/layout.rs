@@ -327,6 +327,9 @@ pub struct Manifest {
     /// When an extra backup expires. Other backups have no such time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<Timestamp>,
+    /// Whether the backup was taken only for a change of users or CAs. The next backup supersedes it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_interim: bool,
     /// The end of the change log, if the cluster still had the history from there. The log then has no gap before
     /// this backup, unless a segment is lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -20,8 +20,8 @@ use tracing::info;
 
 use super::{CERTIFICATES, RECORDER_TIMEOUT, WORK};
 use crate::{
-    BackupError, CheckRequest, Checked, ClusterCredentials, EtcdBinaries, Flusher, Job, LiveCluster,
-    OnProgress, Outcome, Periods, Protection, ToolError, announce_and_check,
+    BackupError, BackupKind, CheckRequest, Checked, ClusterCredentials, EtcdBinaries, Flusher, Job,
+    LiveCluster, OnProgress, Outcome, Periods, Protection, ToolError, announce_and_check,
     format::layout::Owner,
     pod,
     recorder::{
@@ -96,13 +96,13 @@ pub enum PodError {
 }
 
 impl PodWork {
-    /// Takes a backup. `extra` is the retention period of an extra backup.
+    /// Takes a backup.
     ///
     /// # Errors
     /// Returns an error if no backup was stored. The [`Outcome`] reports a failed verification.
     pub async fn back_up(
         &self,
-        extra: Option<Duration>,
+        kind: BackupKind,
         verify: bool,
         keep: Option<&str>,
         on_progress: OnProgress<'_>,
@@ -132,7 +132,7 @@ impl PodWork {
             programs: binaries,
             scratch: scratch.as_ref(),
             keep,
-            periods: Periods { extra, when_full: self.keep_when_full.as_deref() },
+            periods: Periods { kind, when_full: self.keep_when_full.as_deref() },
         };
         let cluster = LiveCluster { member: &member, others: &others, provenance: self.provenance };
         Ok(job.run(cluster, on_progress).await?)
@@ -155,7 +155,7 @@ impl PodWork {
         let health = Health::new(state);
         let mut stop = pin!(stop);
         let back_up = async || {
-            self.back_up(None, true, None, on_progress)
+            self.back_up(BackupKind::Regular, true, None, on_progress)
                 .await?
                 .proven()
                 .map_err(PodError::Recording)

@@ -1,8 +1,12 @@
 //! Makes those checks of a restore's data that need neither etcd nor disk space, and take only seconds.
 
+use jiff::Timestamp;
+use quorate_plan::status::amount;
+
 use super::{find::FoundBackup, origin::choose_again, salvage::check_briefly};
 use crate::{
     Origin, RestoreError, backlog,
+    format::layout::Manifest,
     log::Digests,
     restore::check_quota,
     store::{Store, StoreError},
@@ -21,18 +25,46 @@ const MAX_SEGMENTS: usize = 100;
 pub async fn dry_run(origin: &mut Origin, quota: Option<i64>) -> Result<Vec<String>, RestoreError> {
     let mut unread = check_data(origin).await?;
 
-    // Free pages do not count, and only a manifest tells how many there are.
+    // Only a manifest tells the size without free pages. It includes the history, which a restore drops to fit the quota.
     let (size_in_use, is_complete) = match origin {
         Origin::Backup(_, found, _) => (found.manifest.size_in_use, found.chain.segments.is_empty()),
         _ => (None, false),
     };
-    if let Some(size) = size_in_use {
-        check_quota(quota, size)?;
-    }
-    if size_in_use.is_none() || !is_complete {
-        unread.push("whether all the data fits the quota".to_owned());
+    match size_in_use {
+        Some(size) if check_quota(quota, size).is_err() => unread.push(format!(
+            "whether the data fits spec.etcd.quotaBackendBytes without its history (with it, the {} do NOT fit)",
+            amount(size)
+        )),
+        Some(_) if is_complete => {}
+        _ => unread.push("whether all the data fits the quota".to_owned()),
     }
     Ok(unread)
+}
+
+impl Origin {
+    /// Returns the times of the restored backup and of the next one, if users, roles or passwords have changed in between.
+    ///
+    /// # Errors
+    /// Returns an error if the store cannot be read.
+    pub async fn missed_user_change(&self) -> Result<Option<(Timestamp, Timestamp)>, StoreError> {
+        let Self::Backup(store, found, _) = self else {
+            return Ok(None);
+        };
+
+        let newest_first = Box::pin(found.newest_backups(store)).await?;
+        let later = newest_first.iter().take_while(|(location, _)| *location != found.location);
+        let Some((_, next)) = later
+            .filter(|(location, _)| location.cluster_id == found.location.cluster_id)
+            .last()
+        else {
+            return Ok(None);
+        };
+
+        let auth_revision = |manifest: &Manifest| Some(manifest.access.as_ref()?.auth_revision);
+        let revisions = auth_revision(&found.manifest).zip(auth_revision(next));
+        let has_changed = revisions.is_some_and(|(restored, next)| restored != next);
+        Ok(has_changed.then_some((found.manifest.time, next.time)))
+    }
 }
 
 async fn check_data(origin: &mut Origin) -> Result<Vec<String>, RestoreError> {

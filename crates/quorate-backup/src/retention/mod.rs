@@ -34,6 +34,8 @@ pub enum Retained {
     Newest,
     /// It is an extra backup, which expires at this time unless the change log needs it.
     Extra(Timestamp),
+    /// It is an interim backup that a restore still needs, or that the next run of retention deletes.
+    Interim,
     /// No backup of the timeline has recorded a retention period.
     NoPeriod,
     /// It was within this period when retention last ran.
@@ -52,6 +54,7 @@ impl fmt::Display for Retained {
             Self::EarlierTimeline => f.write_str("earlier timeline"),
             Self::Newest => f.write_str("newest"),
             Self::Extra(expires) => write!(f, "extra, until {expires:.0}"),
+            Self::Interim => f.write_str("interim"),
             Self::NoPeriod => f.write_str("no period"),
             Self::Within(period) => write!(f, "within {period}"),
             Self::LogBase => f.write_str("base of the log"),
@@ -81,6 +84,9 @@ pub fn retained(timelines: &[Timeline], timeline: &Timeline, backup: &Backup) ->
     };
     if let Some(expires) = backup.expires() {
         return Retained::Extra(expires);
+    }
+    if backup.is_interim() {
+        return Retained::Interim;
     }
 
     let Some((oldest, period)) = last_run(timeline) else {
@@ -112,7 +118,7 @@ fn is_intact(backup: &Backup) -> bool {
     backup.is_verified() && !backup.failed_audit
 }
 
-/// Runs retention after a backup was verified. Returns the number of deleted backups, without the extra ones.
+/// Runs retention after a backup was verified. Returns the number of deleted backups, without the extra and interim ones.
 ///
 /// # Errors
 /// Returns an error if a request to the backup store fails.
@@ -188,9 +194,6 @@ async fn apply(
         .and_then(|keep| schedule::oldest(keep, confirmed))
         .unwrap_or(Timestamp::MIN);
 
-    // Extra backups go first, so that none takes the place of a scheduled backup as the base of the change log.
-    extra::expire(store, &mut timeline, now, oldest).await?;
-
     // The newest backups may have failed an audit, in which case an earlier one has to stay.
     for position in (0..timeline.backups.len()).rev() {
         store.inspect(&mut timeline, position..=position).await?;
@@ -200,6 +203,9 @@ async fn apply(
             break;
         }
     }
+
+    // Extra and interim backups go first, so that none takes the place of a scheduled backup as the base of the change log.
+    extra::expire(store, &mut timeline, now, oldest).await?;
 
     let count = count_expired(&timeline, oldest);
     store.inspect(&mut timeline, ..count).await?;

@@ -57,8 +57,10 @@ pub enum DueBackup {
         /// See [`FailedBackup::failures`].
         failures: u32,
     },
-    /// A backup without which a restore would fail, or bring back former users or CAs.
+    /// A backup without which a restore would fail.
     Repair,
+    /// A backup without which a restore would bring back former users or CAs.
+    Interim,
     /// A backup that shortens the change log.
     Extra {
         /// When the minimum interval ended.
@@ -86,8 +88,11 @@ impl ScheduleInputs {
             return Some(DueBackup::Retry { since, failures });
         }
 
-        if self.needs_repair() || self.needs_update(now) {
+        if self.needs_repair() {
             return Some(DueBackup::Repair);
+        }
+        if self.needs_interim(now) {
+            return Some(DueBackup::Interim);
         }
 
         self.due_extra(now)
@@ -101,7 +106,7 @@ impl ScheduleInputs {
 
     /// Users may change all the time, so a larger database waits longer after its last backup: ten seconds for each
     /// megabyte, between one and five minutes.
-    fn needs_update(&self, now: Timestamp) -> bool {
+    fn needs_interim(&self, now: Timestamp) -> bool {
         let Some(bytes) = self.outdated_bytes else {
             return false;
         };
@@ -202,7 +207,7 @@ mod tests {
             ("the retries are used up", failed(9000, 6, false), None),
             ("a corrected spec", failed(1, 1, true), retry(NOW - 1, 0)),
             ("a corrected spec after the last retry", failed(1, 6, true), retry(NOW - 1, 0)),
-            ("changed users after a small backup", outdated(1_000, 60), repair),
+            ("changed users after a small backup", outdated(1_000, 60), Some(DueBackup::Interim)),
             ("changed users just after a backup", outdated(1_000, 59), None),
             ("changed users after a large backup", outdated(1 << 30, 299), None),
             ("the schedule precedes a retry", on_time(failed(15, 1, false)), scheduled),

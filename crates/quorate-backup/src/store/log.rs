@@ -153,6 +153,17 @@ impl Store {
         self.with_deadline(LISTING, &dir, sizes.try_collect()).await
     }
 
+    /// Returns the URL of a timeline's directory, and the size of all objects in it.
+    ///
+    /// # Errors
+    /// Returns an error if the directory cannot be listed.
+    pub async fn footprint(&self, timeline: &Timeline) -> Result<(String, u64), StoreError> {
+        let dir = &timeline.directory;
+        let objects = self.inner.list(Some(&path(dir)));
+        let bytes = objects.try_fold(0, async |bytes, object| Ok(bytes + object.size));
+        Ok((self.url_for(dir), self.with_deadline(LISTING, dir, bytes).await?))
+    }
+
     fn listing(&self, dir: &str, offset: &str) -> BoxStream<'static, object_store::Result<ObjectMeta>> {
         self.inner.list_with_offset(Some(&path(dir)), &path(offset))
     }

@@ -65,11 +65,23 @@ impl Outcome {
     }
 }
 
+/// Decides how long a backup stays in the store.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum BackupKind {
+    /// It stays for `spec.backup.keep`.
+    #[default]
+    Regular,
+    /// It shortens the change log, and stays for this period.
+    Extra(Duration),
+    /// It follows a change of users or CAs, and stays until the next backup.
+    Interim,
+}
+
 /// The retention periods besides [`Job::keep`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Periods<'p> {
-    /// The period of this backup, if it is an extra backup.
-    pub extra: Option<Duration>,
+    /// Decides the period of this backup.
+    pub kind: BackupKind,
     /// `spec.backup.keep` for this store. A job without a period of its own applies it only if the store is full.
     pub when_full: Option<&'p str>,
 }
@@ -91,8 +103,11 @@ impl Job<'_> {
         } else {
             store.clone()
         };
-        let expires = periods.extra.and_then(|period| Timestamp::now().checked_add(period).ok());
-        let lifetime = Lifetime { retention: keep, expires };
+        let expires = match periods.kind {
+            BackupKind::Extra(period) => Timestamp::now().checked_add(period).ok(),
+            BackupKind::Regular | BackupKind::Interim => None,
+        };
+        let lifetime = Lifetime { retention: keep, expires, is_interim: periods.kind == BackupKind::Interim };
 
         let attempt =
             || take(cluster, store, owner.clone(), lifetime, binaries.is_some(), scratch, on_progress);

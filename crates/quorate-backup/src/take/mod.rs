@@ -67,6 +67,8 @@ pub(super) struct Lifetime<'l> {
     pub retention: Option<&'l str>,
     /// See [`Manifest::expires`].
     pub expires: Option<Timestamp>,
+    /// See [`Manifest::is_interim`].
+    pub is_interim: bool,
 }
 
 /// Takes an unverified backup from a member. The backup is complete once its manifest is written.
@@ -80,7 +82,7 @@ pub(super) async fn take(
     cluster: LiveCluster<'_>,
     store: &Store,
     owner: Owner,
-    Lifetime { retention, expires }: Lifetime<'_>,
+    Lifetime { retention, expires, is_interim }: Lifetime<'_>,
     hashed: bool,
     scratch: &Path,
     on_progress: OnProgress<'_>,
@@ -152,6 +154,7 @@ pub(super) async fn take(
         }),
         retention: retention.map(str::to_owned),
         expires,
+        is_interim,
         logged,
     };
     let manifest = store.complete(&location, manifest, header, recent, plain_size).await?;

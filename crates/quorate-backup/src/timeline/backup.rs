@@ -73,6 +73,18 @@ impl Backup {
         self.manifest.as_ref().ok()?.expires
     }
 
+    /// See [`Manifest::is_interim`].
+    pub(crate) fn is_interim(&self) -> bool {
+        self.manifest.as_ref().is_ok_and(|manifest| manifest.is_interim)
+    }
+
+    /// Returns whether the backup should include a CA that was lost at its time.
+    pub(crate) fn lacks_ca(&self) -> bool {
+        let access = self.manifest.as_ref().ok().and_then(|manifest| manifest.access.as_ref());
+        let cas = access.and_then(|access| access.authorities.as_ref());
+        cas.is_some_and(|cas| cas.peer.is_lost || cas.client.is_lost)
+    }
+
     /// Returns the manifest, unless the backup is damaged or failed verification.
     pub fn usable(&self) -> Option<&Manifest> {
         self.checked().ok().filter(|manifest| !manifest.is_damaged)

@@ -242,6 +242,7 @@ impl Reported {
     fn transition_kind(&self, before: Option<&Condition>, now: &Condition) -> Option<Kind> {
         let was = |status| before.is_some_and(|old| old.status() == Some(status));
         let was_unobserved = before.is_some_and(|old| old.reason() == Some(Reason::NotObserved));
+        let is_outdated = |condition: &Condition| condition.reason() == Some(Reason::Outdated);
 
         let kind = match (now.kind()?, now.status()) {
             (AuthReady, Some(false))
@@ -253,6 +254,10 @@ impl Reported {
             (QuorumLost, Some(false)) if was(true) => Kind::Normal,
             (Available, Some(true)) if !was_unobserved => Kind::Normal,
             (Available, Some(false) | None) if self.settled => Kind::Warning,
+            // Users may change all day, and an interim backup follows each time.
+            (BackedUp, _) if is_outdated(now) || (now.is_true() && before.is_some_and(is_outdated)) => {
+                return None;
+            }
             (CertificatesReady | SpecApplied | BackedUp | Recording, Some(false)) => Kind::Warning,
             (CertificatesReady | SpecApplied | BackedUp | Recording, Some(true)) if was(false) => {
                 Kind::Normal

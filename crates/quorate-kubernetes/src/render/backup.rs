@@ -69,7 +69,7 @@ pub fn backup_pod_with_lineage(
     context: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
     let spec = &backup.spec;
-    let template = spec.pod_template.as_ref();
+    let template = spec.effective_template(policy);
     let arguments = backup_arguments(backup, members, context);
 
     let mut pod = writing_pod(arguments, &spec.store, status, lineage, policy, members, context)?;
@@ -110,6 +110,9 @@ fn backup_arguments(backup: &EtcdBackup, members: &[&EtcdMember], context: &Rend
     }
     if let Some(seconds) = backup.labels().get(labels::EXTRA) {
         arguments.push(format!("--extra={seconds}"));
+    }
+    if backup.labels().contains_key(labels::INTERIM) {
+        arguments.push("--interim".to_owned());
     }
     if spec.skip_verification {
         arguments.push("--skip-verification".to_owned());

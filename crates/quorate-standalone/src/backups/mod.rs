@@ -9,7 +9,8 @@ use std::{sync::Arc, time::Duration};
 
 use quorate_api::{BackupStore, EtcdBackupSpec, validate};
 use quorate_backup::{
-    CheckRequest, Checked, EtcdBinaries, Job, LiveCluster, OnProgress, Outcome, Periods, announce_and_check,
+    BackupKind, CheckRequest, Checked, EtcdBinaries, Job, LiveCluster, OnProgress, Outcome, Periods,
+    announce_and_check,
     format::layout::Owner,
     schedule::due::is_downgrading,
     store::{Store, environment},
@@ -34,8 +35,8 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 enum Caller {
     /// A command. Its machine, its user or its environment may be why it fails, so the status shows only a success.
     Command,
-    /// The process that runs the reconciler. `extra` is the retention period of an extra backup.
-    Reconciler { extra: Option<Duration> },
+    /// The process that runs the reconciler.
+    Reconciler(BackupKind),
 }
 
 /// Backs up a cluster and saves a success for its status. Calls `warn` if that cannot be saved.
@@ -61,9 +62,9 @@ async fn back_up_as(
     on_progress: OnProgress<'_>,
     warn: &dyn Fn(&str),
 ) -> Result<Outcome, HostsError> {
-    let (extra, saves_failure) = match caller {
-        Caller::Command => (None, false),
-        Caller::Reconciler { extra } => (extra, true),
+    let (kind, saves_failure) = match caller {
+        Caller::Command => (BackupKind::Regular, false),
+        Caller::Reconciler(kind) => (kind, true),
     };
 
     let is_own = !is_elsewhere(cluster, &spec.store).await;
@@ -80,7 +81,7 @@ async fn back_up_as(
         result => result?,
     };
 
-    let outcome = take_backup(cluster, spec, extra, &work, on_progress).await;
+    let outcome = take_backup(cluster, spec, kind, &work, on_progress).await;
 
     if is_own && (saves_failure || outcome.is_ok()) {
         let saved = cluster
@@ -97,17 +98,23 @@ async fn back_up_as(
 async fn take_backup(
     cluster: &impl BackupAccess,
     spec: &EtcdBackupSpec,
-    extra: Option<Duration>,
+    kind: BackupKind,
     work: &WorkDir,
     on_progress: OnProgress<'_>,
 ) -> Result<Outcome, HostsError> {
+    if !spec.skip_verification
+        && let Some(reason) = cluster.published_status().await?.and_then(|status| status.backup_refusal())
+    {
+        return Err(HostsError::Failed(reason));
+    }
+
     let store = &open_protected(cluster, &spec.store).await?;
     let Voters { first, client, others } = voters(cluster, false).await?;
 
     // Read after the member was chosen, so that the record is not that of a cluster which a restore replaced.
     let record = cluster.read_record().await?;
     let policy = record.spec.backup.as_ref().filter(|policy| policy.store == spec.store);
-    let periods = Periods { extra, when_full: policy.and_then(|policy| policy.keep.as_deref()) };
+    let periods = Periods { kind, when_full: policy.and_then(|policy| policy.keep.as_deref()) };
 
     // Look for the binaries first, so that a backup that cannot be verified fails before anything is
     // written.

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use quorate_api::{BackupPolicy, EtcdBackupSpec, EtcdClusterSpec};
 use quorate_backup::{
-    CheckPace, Flusher, Outcome,
+    BackupKind, CheckPace, Flusher, Outcome,
     backlog::BacklogMeter,
     format::layout::Owner,
     recorder::Recorder,
@@ -365,7 +365,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             let failures = match due {
                 DueBackup::Extra { .. } => continue,
                 DueBackup::Retry { failures, .. } => failures + 1,
-                DueBackup::Scheduled(_) | DueBackup::Repair => 1,
+                DueBackup::Scheduled(_) | DueBackup::Repair | DueBackup::Interim => 1,
             };
             failed = if has_succeeded {
                 None
@@ -410,11 +410,12 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
 
     /// Takes a backup, logs its result, and returns whether it has succeeded.
     async fn take(&self, due: DueBackup, backlog: Option<Backlog>, spec: &EtcdBackupSpec) -> bool {
-        let keep = match due {
-            DueBackup::Extra { keep, .. } => Some(keep),
-            DueBackup::Scheduled(_) | DueBackup::Retry { .. } | DueBackup::Repair => None,
+        let kind = match due {
+            DueBackup::Extra { keep, .. } => BackupKind::Extra(keep),
+            DueBackup::Interim => BackupKind::Interim,
+            DueBackup::Scheduled(_) | DueBackup::Retry { .. } | DueBackup::Repair => BackupKind::Regular,
         };
-        let result = self.back_up(spec, keep).await;
+        let result = self.back_up(spec, kind).await;
 
         match (due, &result) {
             (
@@ -435,6 +436,10 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             (DueBackup::Repair, Err(error)) => {
                 error!(%error, "a restore might fail, and a new backup has failed")
             }
+            (DueBackup::Interim, Ok(Outcome { location, .. })) => {
+                info!(location, "created and verified an interim backup, because users or CAs have changed");
+            }
+            (DueBackup::Interim, Err(error)) => error!(%error, "interim backup failed"),
             (DueBackup::Extra { .. }, Ok(Outcome { location, .. })) => {
                 let revisions = backlog.map(|backlog| backlog.revisions());
                 let bytes = backlog.and_then(|backlog| backlog.bytes);
@@ -463,12 +468,12 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
 
         // The leader is the first to apply a write, and the last member to be stopped.
         let member = async || voters(self.cluster, true).await.map(|voters| voters.client);
-        supervise(recorder, member, async || self.back_up(spec, None).await, self.recording).await;
+        supervise(recorder, member, async || self.back_up(spec, BackupKind::Regular).await, self.recording)
+            .await;
     }
 
-    /// `extra` is the retention period of an extra backup.
-    async fn back_up(&self, spec: &EtcdBackupSpec, extra: Option<Duration>) -> Result<Outcome, HostsError> {
-        let caller = Caller::Reconciler { extra };
+    async fn back_up(&self, spec: &EtcdBackupSpec, kind: BackupKind) -> Result<Outcome, HostsError> {
+        let caller = Caller::Reconciler(kind);
         let outcome =
             back_up_as(self.cluster, spec, caller, &|_, _, _| {}, &|warning| warn!("{warning}")).await;
         if let Ok(outcome) = &outcome {

@@ -1,6 +1,7 @@
 //! The secrets of a cluster that its encrypted backups use or carry.
 
 use quorate_backup::{ClusterCredentials, Encoding, Protection};
+use quorate_plan::status::ClusterStatus;
 
 use crate::{access::ClusterAccess, error::HostsError, supervisor::state::RecordFile};
 
@@ -8,6 +9,9 @@ use crate::{access::ClusterAccess, error::HostsError, supervisor::state::RecordF
 pub trait BackupAccess: ClusterAccess {
     /// Returns how the accepted spec requires backups and the change log to be written.
     fn protection(&self) -> impl Future<Output = Result<Protection, HostsError>>;
+
+    /// Returns the status that the reconciler has published, if there is one.
+    fn published_status(&self) -> impl Future<Output = Result<Option<ClusterStatus>, HostsError>>;
 }
 
 /// Returns the protection that the spec in `record` requires. Calls `credentials` only if backups include them.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use quorate_api::BackupStore;
 use quorate_backup::{ClusterCredentials, Protection};
-use quorate_plan::{Member, Sides};
+use quorate_plan::{Member, Sides, status::ClusterStatus};
 use quorate_reconciler::Observed;
 
 use super::{ChangeRequest, admin::Admin, stored_state::Replica};
@@ -51,6 +51,10 @@ impl ClusterAccess for Admin {
 impl BackupAccess for Admin {
     async fn protection(&self) -> Result<Protection, HostsError> {
         replica_protection(&self.survey().await?.replica)
+    }
+
+    async fn published_status(&self) -> Result<Option<ClusterStatus>, HostsError> {
+        Ok(self.survey().await?.leader.ok().map(|(_, status)| status))
     }
 }
 

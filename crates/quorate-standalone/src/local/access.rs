@@ -72,4 +72,8 @@ impl BackupAccess for ClusterDir {
         }
         Ok(Protection { key: files::read(&path)?, ..protection })
     }
+
+    async fn published_status(&self) -> Result<Option<ClusterStatus>, HostsError> {
+        Ok(files::read_yaml(&self.status())?)
+    }
 }

@@ -9,7 +9,7 @@ use quorate_backup::{
     format::layout::{Owner, RecoveryTarget},
     pod, retained,
     store::Store,
-    timeline::{Backup, Point, Refusal, Selection, Timeline, route},
+    timeline::{Backup, Point, Refusal, Selection, Timeline, is_superseded, route},
 };
 use quorate_plan::status::amount;
 use quorate_standalone::{access::ClusterAccess, backups::reachable_url};
@@ -100,6 +100,7 @@ pub(crate) async fn for_store(url: &str, owner: Option<&str>, output: Format) ->
 
     let mut backups = Vec::new();
     let mut ranges = Vec::new();
+    let mut earlier_timelines = Vec::new();
     for (owner, timelines) in &clusters {
         for timeline in timelines {
             note_damaged_backups(timeline);
@@ -107,14 +108,22 @@ pub(crate) async fn for_store(url: &str, owner: Option<&str>, output: Format) ->
                 backups.push(ListedBackup::new(&store, timelines, timeline, backup));
             }
             ranges.extend(ListedRange::for_timeline(owner, timeline));
+            if !timeline.is_empty() && is_superseded(timelines, timeline) {
+                earlier_timelines.push(EarlierTimeline::measure(&store, owner, timeline).await?);
+            }
         }
     }
 
-    let listing = Listing { backups, ranges };
+    let listing = Listing { backups, ranges, earlier_timelines };
     match output {
-        Format::Json => print_json(&json!(listing)),
-        Format::Table | Format::Wide => exit::print(&listing.tables(output.layout())),
+        Format::Json => print_json(&json!(listing))?,
+        Format::Table | Format::Wide => exit::print(&listing.tables(output.layout()))?,
     }
+
+    for timeline in &listing.earlier_timelines {
+        exit::note(&timeline.advice());
+    }
+    Ok(())
 }
 
 fn note_damaged_backups(timeline: &Timeline) {
@@ -129,9 +138,40 @@ fn note_damaged_backups(timeline: &Timeline) {
 
 /// The contents of a store. On Kubernetes, a Pod prints them as JSON.
 #[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct Listing {
     backups: Vec<ListedBackup>,
     ranges: Vec<ListedRange>,
+    /// The Pod of an earlier release does not report them.
+    #[serde(default)]
+    earlier_timelines: Vec<EarlierTimeline>,
+}
+
+/// A timeline that `spec.backup.keep` does not cover.
+#[derive(Serialize, Deserialize)]
+struct EarlierTimeline {
+    cluster: String,
+    timeline: String,
+    bytes: u64,
+    location: String,
+}
+
+impl EarlierTimeline {
+    async fn measure(store: &Store, owner: &Owner, timeline: &Timeline) -> Result<Self, CommandError> {
+        let (location, bytes) = store.footprint(timeline).await?;
+        Ok(Self { cluster: owner.to_string(), timeline: timeline.id.to_string(), bytes, location })
+    }
+
+    fn advice(&self) -> String {
+        format!(
+            "spec.backup.keep does not cover the earlier timeline {} of cluster {} ({}); when you no longer need to \
+             restore from it, delete {}",
+            self.timeline,
+            self.cluster,
+            amount(self.bytes.cast_signed()),
+            self.location
+        )
+    }
 }
 
 impl Listing {

@@ -8,7 +8,7 @@ use std::{num::ParseIntError, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
 use quorate_backup::{
-    CheckRequest, Encoding, KeyError, Protection, announce_and_check,
+    BackupKind, CheckRequest, Encoding, KeyError, Protection, announce_and_check,
     format::layout::Owner,
     pod::{
         self,
@@ -143,6 +143,19 @@ pub(crate) struct PodArgs {
     /// Take an extra backup, which expires after this time.
     #[arg(long, value_name = "SECONDS")]
     extra: Option<u64>,
+    /// Take an interim backup, which the next backup supersedes.
+    #[arg(long, conflicts_with = "extra")]
+    interim: bool,
+}
+
+impl PodArgs {
+    fn kind(&self) -> BackupKind {
+        match self.extra {
+            Some(seconds) => BackupKind::Extra(Duration::from_secs(seconds)),
+            None if self.interim => BackupKind::Interim,
+            None => BackupKind::Regular,
+        }
+    }
 }
 
 /// Takes a backup and writes the outcome to the container's termination message.
@@ -151,12 +164,7 @@ pub(crate) async fn run(args: &PodArgs) -> Result<(), CommandError> {
     let progress = Progress::new();
     let on_progress = |stage, done, total| progress.show(stage, done, total);
 
-    let backup = work.back_up(
-        args.extra.map(Duration::from_secs),
-        !args.skip_verification,
-        args.keep.as_deref(),
-        &on_progress,
-    );
+    let backup = work.back_up(args.kind(), !args.skip_verification, args.keep.as_deref(), &on_progress);
     let outcome = stoppable(async { Ok(backup.await?) }).await;
 
     let message = match &outcome {

@@ -37,25 +37,24 @@ pub(crate) async fn in_pod(query: &str) -> Result<(), CommandError> {
     let origin = origin.ok_or_else(|| CommandError::failed("no backups found"))?;
 
     let keys = pod::identities().map_err(|error| as_in_guard(&error))?;
-    let mut origin = origin
+    let origin = origin
         .unlock(keys)
         .await
         .map_err(|error| as_in_guard(&RestoreError::from(error)))?;
 
-    let unread = Box::pin(dry_run(&mut origin, quota))
+    let notes = Box::pin(check(origin, quota, current))
         .await
         .map_err(|error| as_in_guard(&error))?;
-    print(&origin, &unread, current)
+    print_notes(&notes)
 }
 
 /// Checks `origin`, and prints what a restore would do to the cluster with this ID and revision.
 pub(crate) async fn run(
-    mut origin: Origin,
+    origin: Origin,
     spec: &EtcdClusterSpec,
     current: (Option<ClusterId>, Option<i64>),
 ) -> Result<(), CommandError> {
-    let unread = Box::pin(dry_run(&mut origin, quota(spec))).await?;
-    print(&origin, &unread, current)
+    print_notes(&Box::pin(check(origin, quota(spec), current)).await?)
 }
 
 /// Returns the quota that the restored data must fit, which is 0 for etcd's default.
@@ -77,12 +76,15 @@ pub(super) fn as_in_guard(error: &(dyn std::error::Error + 'static)) -> CommandE
     }
 }
 
-fn print(
-    origin: &Origin,
-    unread: &[String],
+/// Checks `origin`, and returns the labels and texts of the preview.
+async fn check(
+    mut origin: Origin,
+    quota: Option<i64>,
     (id, seen): (Option<ClusterId>, Option<i64>),
-) -> Result<(), CommandError> {
-    let branch = if let Origin::Backup(_, found, _) = origin {
+) -> Result<Vec<(String, String)>, RestoreError> {
+    let unread = dry_run(&mut origin, quota).await?;
+
+    let branch = if let Origin::Backup(_, found, _) = &origin {
         Some(found.branch)
     } else {
         None
@@ -106,10 +108,15 @@ fn print(
         unchecked += "; `quorate backup verify` makes a test restore";
     }
 
-    print_notes(&[
-        ("backup".into(), origin.to_string()),
-        ("revision".into(), revision),
-        ("lost".into(), lost),
-        ("unchecked".into(), unchecked),
-    ])
+    let mut notes =
+        vec![("backup".into(), origin.to_string()), ("revision".into(), revision), ("lost".into(), lost)];
+    if let Some((restored, next)) = origin.missed_user_change().await? {
+        let text = format!(
+            "as of {restored:.0}; users, roles or passwords changed before the next backup at {next:.0}, and the change \
+             log does not record them"
+        );
+        notes.push(("users".into(), text));
+    }
+    notes.push(("unchecked".into(), unchecked));
+    Ok(notes)
 }

@@ -86,11 +86,12 @@ fn a_restore_respects_the_url_the_quota_and_the_limits() {
     with(&up, "etcd: {quotaBackendBytes: 20000000}");
     serve(&mut up);
     let before = id(&up);
-    for flag in ["--dry-run", "--yes"] {
-        let output = restore(&up, url, &[flag]);
-        assert!(!output.status.success(), "{flag}");
-        assert_contains_all(&String::from_utf8_lossy(&output.stderr), &["spec.etcd.quotaBackendBytes"]);
-    }
+    // A preview cannot tell how much of the data is history, which the restore would drop.
+    let preview = succeeds(&restore(&up, url, &["--dry-run"]));
+    assert_contains_all(&preview, &["spec.etcd.quotaBackendBytes", "do NOT fit"]);
+    let output = restore(&up, url, &["--yes"]);
+    assert!(!output.status.success());
+    assert_contains_all(&String::from_utf8_lossy(&output.stderr), &["spec.etcd.quotaBackendBytes"]);
     put(&up, "still writable");
     assert_eq!(id(&up), before);
 

@@ -12,7 +12,7 @@ use quorate_test::{
     up::Up,
 };
 
-use crate::backups::restore;
+use crate::backups::{manifests, restore};
 
 const PLAINTEXT: &str = ", tls: {peer: {mode: Disabled}, client: {mode: Disabled}}";
 
@@ -94,6 +94,13 @@ fn a_lost_ca_comes_from_an_earlier_backup() {
     up.run();
     up.wait_ready(3);
     assert_eq!(fs::read_to_string(&bundle).unwrap(), trusted);
+
+    up.succeed(&["backup"]);
+    let notes = String::from_utf8(up.command(&["backup", "list"]).stderr).unwrap();
+    let former = &manifests(store.as_ref())[0].0;
+    let directory = former.dir.rsplit_once('/').unwrap().0;
+    assert_contains_all(&notes, &["spec.backup.keep does not cover the earlier timeline", directory]);
+    assert_eq!(notes.lines().count(), 1, "{notes}");
 }
 
 #[tag(gate)]

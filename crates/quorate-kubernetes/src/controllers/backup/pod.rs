@@ -150,13 +150,23 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
         return Ok(Stage::Finished(Err(reason)));
     }
 
+    if !backup.spec.skip_verification
+        && let Some(reason) = cluster.and_then(|cluster| cluster.status.as_ref()?.backup_refusal())
+    {
+        return Ok(Stage::Finished(Err(reason)));
+    }
+
     let pod = match cluster.and_then(|cluster| render_pod(backup, cluster, caches)) {
         Some(Ok(pod)) => pod,
         Some(Err(error)) => return Ok(Stage::Finished(Err(error.to_string()))),
         None => return Ok(Stage::Waiting(format!("EtcdCluster {name} is not available"))),
     };
 
-    match shared.writer.create_backup_pod(&pod, backup.spec.pod_template.as_ref()).await {
+    match shared
+        .writer
+        .create_backup_pod(&pod, backup.spec.effective_template(policy))
+        .await
+    {
         Ok(pod) => {
             info!(backup = backup.name_any(), namespace, "created backup Pod");
             Ok(pod_stage(progress(&pod)))

@@ -20,7 +20,7 @@ use quorate_plan::{
     EtcdVersion,
     backlog::{Backlog, Base},
     backups::{Backups, Recording, newest},
-    status::{ClusterStatus, ConditionType},
+    status::{ClusterStatus, ConditionType, Reason},
 };
 use tokio::time::Instant;
 use tracing::info;
@@ -545,7 +545,9 @@ fn published_summary(status: &ClusterStatus, policy: &BackupPolicy, backups: &[A
         .filter(|backup| !is_same_location(&backup.spec.store, &policy.store))
         .filter_map(|backup| Some(verified(backup)?.place))
         .collect();
-    let failure = status.get(ConditionType::BackedUp).filter(|condition| condition.is_false());
+    let failure = status
+        .get(ConditionType::BackedUp)
+        .filter(|condition| condition.reason() == Some(Reason::BackupFailed));
 
     Backups {
         newest: status.backup.clone().filter(|backup| !other_locations.contains(&backup.place)),

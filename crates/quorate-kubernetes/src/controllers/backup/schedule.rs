@@ -31,15 +31,21 @@ pub(crate) fn next(
         return None;
     }
 
-    let regular = Vec::from_iter(backups.iter().filter(|backup| !is_extra(backup)).cloned());
+    let regular = Vec::from_iter(backups.iter().filter(|backup| kind_label(backup).is_none()).cloned());
+    let needed = Vec::from_iter(
+        backups
+            .iter()
+            .filter(|backup| kind_label(backup) != Some(labels::EXTRA))
+            .cloned(),
+    );
     let facts = ScheduleInputs {
         scheduled: open_scheduled_time(cluster, policy, &regular, now),
-        failed: last_failed(policy, &regular),
+        failed: last_failed(policy, &needed),
         attempts: attempts(backups),
         ..facts
     };
 
-    // Only the name of a repair depends on the present, so an outdated cache cannot cause any other duplicate.
+    // Only the names of repairs and interim backups depend on the present, so an outdated cache cannot cause any other duplicate.
     let named = |time, suffix: &str| {
         let mut backup = render::scheduled_backup(cluster, policy, time);
         backup.metadata.name = Some(backup.name_any() + suffix);
@@ -48,6 +54,11 @@ pub(crate) fn next(
     Some(match facts.due(now)? {
         DueBackup::Scheduled(time) => with_unused_name(named(time, ""), backups),
         DueBackup::Repair => with_unused_name(named(now, "-repair"), backups),
+        DueBackup::Interim => {
+            let mut backup = with_unused_name(named(now, "-interim"), backups);
+            backup.labels_mut().insert(labels::INTERIM.to_owned(), "true".to_owned());
+            backup
+        }
         DueBackup::Retry { since, failures } => {
             let mut backup = with_unused_name(named(since, &format!("-retry{failures}")), backups);
             backup.annotations_mut().insert(labels::RETRY.to_owned(), failures.to_string());
@@ -133,8 +144,11 @@ fn attempts(backups: &[Arc<EtcdBackup>]) -> Attempts {
     Attempts { ended, failures }
 }
 
-fn is_extra(backup: &EtcdBackup) -> bool {
-    backup.labels().contains_key(labels::EXTRA)
+/// Returns the label of an extra or an interim backup. Neither takes the place of a scheduled backup.
+fn kind_label(backup: &EtcdBackup) -> Option<&'static str> {
+    [labels::EXTRA, labels::INTERIM]
+        .into_iter()
+        .find(|label| backup.labels().contains_key(*label))
 }
 
 fn are_over(backups: &[Arc<EtcdBackup>]) -> bool {
@@ -163,19 +177,19 @@ pub(crate) fn superseded(policy: &BackupPolicy, backups: &[Arc<EtcdBackup>]) -> 
         .collect()
 }
 
-/// Returns the finished EtcdBackups that exceed the [`HISTORY`] limit. Extra backups count separately.
+/// Returns the finished EtcdBackups that exceed the [`HISTORY`] limit. Extra and interim backups count separately.
 pub(crate) fn expired(backups: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
     let mut newest_first = backups.to_vec();
     newest_first
         .sort_by_key(|backup| Reverse(backup.metadata.creation_timestamp.as_ref().map(|time| time.0)));
 
     let mut expired = Vec::new();
-    for extra in [false, true] {
+    for label in [None, Some(labels::EXTRA), Some(labels::INTERIM)] {
         for kind in ["Complete", "Failed"] {
             let group = newest_first
                 .iter()
                 .filter(|backup| backup.status.as_ref().is_some_and(|status| status.is(kind)))
-                .filter(|backup| is_extra(backup) == extra);
+                .filter(|backup| kind_label(backup) == label);
             expired.extend(group.skip(HISTORY).cloned());
         }
     }

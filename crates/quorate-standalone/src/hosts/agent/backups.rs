@@ -4,7 +4,7 @@ use std::{convert::Infallible, path::PathBuf, rc::Rc, time::Duration};
 
 use quorate_api::BackupStore;
 use quorate_backup::{Protection, store::directory_id};
-use quorate_plan::Member;
+use quorate_plan::{Member, status::ClusterStatus};
 use quorate_reconciler::Observed;
 use tokio::{
     sync::watch,
@@ -89,6 +89,10 @@ struct LeaderAccess {
 impl BackupAccess for LeaderAccess {
     async fn protection(&self) -> Result<Protection> {
         replica_protection(&self.platform.replica())
+    }
+
+    async fn published_status(&self) -> Result<Option<ClusterStatus>> {
+        Ok(self.platform.status())
     }
 }
 
