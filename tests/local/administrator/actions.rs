@@ -69,6 +69,14 @@ pub enum Action {
     /// Damages a value on the leader, runs a transaction that depends on it, and replaces that member. The database must
     /// still be small.
     Corrupt,
+    /// Damages a value on the leader, and at once requests the replacement of a follower.
+    CorruptAndReplaceFollower,
+    /// Writes while a member is impaired. The number counts the members, the leader first.
+    Impair(usize, Impairment),
+    /// Destroys the data of all members while `quorate up` runs, and restores in place.
+    LoseMembers,
+    /// Changes the users several times, each time after the backup of the last change.
+    ChurnUsers,
     /// Starts a copy with an optional restore from a bucket that fails one kind of request with each class of error.
     BootstrapFromFailingStore,
 }
@@ -126,6 +134,31 @@ pub enum Victim {
     Everything,
     /// `quorate backup`, after this many milliseconds.
     Backup(u64),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Impairment {
+    Freeze,
+    /// The member runs for a twentieth of the time.
+    Slow,
+    Kill,
+}
+
+/// Inserts faults of single members into the sequence of a seed, anywhere after its first backup.
+pub fn draw_with_faults(seed: u64) -> Vec<Action> {
+    let mut actions = draw(seed);
+    let rng = &mut Rng::new(seed.rotate_left(32));
+    let first = actions.iter().position(|action| *action == Action::Backup).unwrap() + 2;
+
+    let mut faults = vec![pick(rng, &[Action::LoseMembers, Action::ChurnUsers])];
+    for _ in 0..2 {
+        let how = pick(rng, &[Impairment::Freeze, Impairment::Slow, Impairment::Kill]);
+        faults.push(Action::Impair(rng.below(3), how));
+    }
+    for fault in faults {
+        actions.insert(first + rng.below(actions.len() - first), fault);
+    }
+    actions
 }
 
 /// Returns the sequence of a seed: a first manifest, some data with a backup, and [`LENGTH`] further actions.

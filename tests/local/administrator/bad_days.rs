@@ -54,13 +54,14 @@ impl Administrator {
         }
     }
 
-    /// Counts the backups, without the expired ones of [`Self::fill_store`].
+    /// Counts the backups, without the interim ones and the expired ones of [`Self::fill_store`].
     fn count_backups(&self) -> usize {
         let files = files_below(&self.safe("store"))
             .into_iter()
             .map(|file| file.display().to_string());
         files
             .filter(|file| file.ends_with("/manifest.json") && !file.contains("/2020-"))
+            .filter(|file| fs::read_to_string(file).is_ok_and(|text| !text.contains("isInterim")))
             .count()
     }
 

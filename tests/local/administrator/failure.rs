@@ -28,6 +28,8 @@ pub enum Kind {
     FalselyBackedUp,
     /// `BackedUp` is True, but a restore has former users or CAs.
     FormerAccess,
+    /// The store keeps more backups than the schedule and the administrator have asked for.
+    GrowingStore,
     /// Another cluster has written to production's store.
     ChangedStore,
 }

@@ -6,6 +6,8 @@
 //! * The cluster becomes `Ready`, and every member has the model's data.
 //! * A restore returned the model's data, or was refused because the model finds the state unreachable or the store ambiguous. In an
 //!   ambiguous store, `--timeline` must then work. A time may always be refused, because the recorder can be delayed, but the revision must then work.
+//! * While one member is frozen, slow or dead, every revision stays restorable, and every time too unless the recorder has lost its
+//!   source. The loss of all members loses no write while the recorder lives, and changes of users add at most one backup.
 //! * A long-running client and a new client of each user can read and write with the published credentials, within 45 seconds.
 //!   Only a disk rollback restarts the long-running clients.
 //! * While `BackedUp` is True, a restore into a new directory succeeds without `--timeline`, and returns data that is at least as new as the
@@ -30,6 +32,7 @@ mod bad_days;
 mod checks;
 mod clients;
 mod failure;
+mod faults;
 mod model;
 mod play;
 mod restores;
@@ -42,7 +45,7 @@ use std::time::{Duration, Instant};
 use quorate_test::tag;
 
 use self::{
-    actions::{Action, Edit, Target, Tls},
+    actions::{Action, Edit, Impairment, Target, Tls},
     failure::Kind,
 };
 
@@ -53,7 +56,7 @@ const SHRINK_TIME: Duration = Duration::from_mins(8);
 #[test]
 fn a_new_seed() {
     let seed = quorate_test::seed();
-    let actions = actions::draw(seed);
+    let actions = actions::draw_with_faults(seed);
     let Err((played, failure)) = play::run(&actions) else {
         return;
     };
@@ -129,7 +132,33 @@ fn a_store_whose_requests_fail() {
 #[test]
 fn a_corrupt_member() {
     let edits = [Edit::ChangeLog(true), Edit::Tls(Tls::ServerOnly), Edit::Encryption(Some(0)), Edit::Upgrade];
-    play_after_backup(&edits, &[Action::Corrupt]);
+    play_after_backup(&edits, &[Action::CorruptAndReplaceFollower, Action::Corrupt]);
+}
+
+/// One of the followers is the recorder's witness. On an overloaded machine, the recorder itself would be late.
+#[tag(gate, go_tools, slow, heavy)]
+#[test]
+fn a_frozen_follower_costs_no_moment_and_no_write() {
+    let actions =
+        [Action::Impair(1, Impairment::Freeze), Action::Impair(2, Impairment::Freeze), Action::LoseMembers];
+    play_after_backup(&[Edit::ChangeLog(true)], &actions);
+}
+
+#[tag(soak, go_tools, slow, heavy)]
+#[test]
+fn slow_and_dead_members_cost_no_moment() {
+    let actions = [
+        Action::Impair(1, Impairment::Slow),
+        Action::Impair(2, Impairment::Kill),
+        Action::Impair(0, Impairment::Freeze),
+    ];
+    play_after_backup(&[Edit::ChangeLog(true), Edit::Tls(Tls::Mutual), Edit::Upgrade], &actions);
+}
+
+#[tag(soak, go_tools, slow)]
+#[test]
+fn changes_of_users_do_not_fill_the_store() {
+    play_after_backup(&[Edit::ChangeLog(true), Edit::Auth(true)], &[Action::ChurnUsers]);
 }
 
 #[tag(gate, go_tools, slow)]

@@ -39,6 +39,8 @@ pub struct Administrator {
     counter: usize,
     /// Whether an object in the store was damaged.
     pub has_damage: bool,
+    /// The leader at the last time that `quorate up` was restarted to record it, and the ID of that process.
+    pub recorded_leader: Option<(String, u32)>,
     /// Production's clock, if it is to jump.
     clock: Option<Clock>,
     /// The file system of `safe`, if it is to fill up.
@@ -109,6 +111,7 @@ impl Administrator {
             disk: None,
             counter: 0,
             has_damage: false,
+            recorded_leader: None,
             clock,
             _mounted,
             safe,
@@ -202,6 +205,14 @@ impl Administrator {
             Action::Choose => self.choose(),
             Action::RefreshStaging => self.refresh_staging(),
             Action::Corrupt => self.corrupt(),
+            Action::CorruptAndReplaceFollower => {
+                let leader = self.corrupt_leader()?;
+                let follower = self.production.up.names().into_iter().find(|name| *name != leader).unwrap();
+                self.production.replace(&follower)
+            }
+            Action::Impair(position, how) => self.impair(position, how),
+            Action::LoseMembers => self.lose_members(),
+            Action::ChurnUsers => self.churn_users(),
             Action::BootstrapFromFailingStore => self.bootstrap_from_failing_store(),
         }
     }
@@ -244,7 +255,7 @@ impl Administrator {
         manifest.auth |= manifest.tls == Tls::ServerOnly;
     }
 
-    fn apply(&mut self, edit: Edit) -> Checked {
+    pub fn apply(&mut self, edit: Edit) -> Checked {
         let before = self.production.manifest.clone();
         let generation = self.production.status().observed_generation;
         self.edit(edit);
@@ -291,8 +302,9 @@ impl Administrator {
         self.put(key(self.counter), 0)
     }
 
-    fn corrupt(&mut self) -> Checked {
-        let [price, order] = ["price", "order"].map(|name| format!("{PREFIX}{name}"));
+    /// Damages the value of the key `price` on the leader, and returns that member's name.
+    fn corrupt_leader(&mut self) -> Checked<String> {
+        let price = format!("{PREFIX}price");
         let response = self.production.call(async |etcd| etcd.put(&*price, WRITTEN, None).await)?;
         self.model.wrote(response.header().unwrap().revision(), |data| {
             _ = data.insert(price.clone(), (WRITTEN.into(), 0))
@@ -301,6 +313,12 @@ impl Administrator {
 
         let leader = self.production.status().leader.unwrap();
         corrupt(&self.production.up.member_dir(&leader).join("data"), "wrong");
+        Ok(leader)
+    }
+
+    fn corrupt(&mut self) -> Checked {
+        let leader = self.corrupt_leader()?;
+        let [price, order] = ["price", "order"].map(|name| format!("{PREFIX}{name}"));
         let put = |value| [TxnOp::put(&*order, value, None)];
         let txn = Txn::new()
             .when([Compare::value(&*price, CompareOp::Equal, WRITTEN)])
@@ -314,7 +332,7 @@ impl Administrator {
         (0..300).try_for_each(|_| self.write())?;
         self.catch_up()?;
 
-        self.production.replace_corrupt(&leader)?;
+        self.production.replace(&leader)?;
         self.catch_up()
     }
 

@@ -267,12 +267,9 @@ impl Site {
         self.call_member(0, request)
     }
 
-    /// Follows docs/troubleshooting/data-inconsistency.md. Quorate may find the divergence first, and then takes the same
-    /// steps by itself. The command then finds no such member, which is the only failure that is accepted.
-    pub fn replace_corrupt(&mut self, name: &str) -> Checked {
-        // A new member may copy the leader's database.
-        self.move_leader(name)?;
-
+    /// Requests a replacement while the leader is corrupt. If Quorate has found the divergence first, the command may find
+    /// no such member, which is the only failure that is accepted.
+    pub fn replace(&mut self, name: &str) -> Checked {
         let outcome = self.run(&["replace", name, "--wait"]);
         let was_replaced = outcome.transcript.contains(&format!("member {name} not found in"));
         match outcome.code {
@@ -280,24 +277,6 @@ impl Site {
             Some(4) if was_replaced => self.settle().map(drop),
             _ => Kind::Command.fail(outcome),
         }
-    }
-
-    /// Transfers the leadership from this member to another, unless another member leads already.
-    fn move_leader(&mut self, from: &str) -> Checked {
-        Kind::NewClient.unless_within(HANG_TIMEOUT, || {
-            let status = self.status();
-            if status.leader.ok_or("the status names no leader")? != from {
-                return Ok(());
-            }
-
-            let leader = status.members.iter().find(|member| member.name == from).unwrap();
-            let other = status.members.iter().find(|member| member.name != from).unwrap();
-            let id = u64::from_str_radix(other.id.as_deref().unwrap(), 16).unwrap();
-            let credentials = Published::for_admin(&self.up.dir(), self.manifest.admin_logs_in());
-            self.admin
-                .call(&leader.client_url, &credentials, async |etcd| etcd.move_leader(id).await.map(drop))
-                .map_err(|error| format!("the administrator: {error}"))
-        })
     }
 
     fn call_member<T>(
