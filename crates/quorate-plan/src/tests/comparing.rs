@@ -204,11 +204,11 @@ fn with_hashes(hashes: [u32; 3]) -> World {
 
 #[test]
 fn a_request_does_not_give_a_corrupt_leader_the_majority() {
-    let corrupt_leader = || with_hashes([7, 1, 1]).change(2, request);
-    let manual = || corrupt_leader().with(|world| world.desired.maintenance.replace_corrupt = false);
+    let manual = || with_hashes([7, 1, 1]).change(2, request);
+    let automatic = manual().with(|world| world.desired.maintenance.replace_corrupt = true);
 
     for (case, world, leaving) in [
-        ("Quorate decides", corrupt_leader(), Some(1)),
+        ("Quorate decides", automatic, Some(1)),
         ("the administrator has yet to decide", manual(), None),
         ("the administrator names the leader", manual().change(1, request), Some(1)),
         ("the administrator names the whole majority", manual().change(3, request), Some(2)),
