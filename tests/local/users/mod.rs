@@ -118,7 +118,8 @@ fn a_user_has_its_permissions_until_it_is_deleted(up: &mut Up) {
     assert_eq!(tried.map(|words| may(up, &billing, words)), [true, true, false, false, false, false]);
     assert_eq!(tried.map(|words| may(up, &audit, words)), [false, true, false, true, false, false]);
     let outcome = load.finish();
-    assert_eq!((outcome.rejected, outcome.lost), (0, 0), "{outcome}");
+    assert_eq!(outcome.rejected, 0, "{outcome}");
+    outcome.assert_uninterrupted("enabling authentication");
 
     let mut watch = etcdctl(up, &billing, "watch /billing/a --rev 1")
         .stdout(Stdio::piped())

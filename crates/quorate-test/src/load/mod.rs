@@ -337,6 +337,8 @@ fn refresh_endpoints(shared: &Arc<Shared>, tasks: &mut JoinSet<()>) {
 enum Attempt {
     Acknowledged,
     Rejected,
+    /// The put was in flight while a user or a role changed. etcd fails every such request, whatever its permissions.
+    MetAuthChange,
     /// The put timed out, although the endpoint acknowledged a later put.
     Overtaken,
     Stalled,
@@ -380,32 +382,36 @@ async fn attempt(shared: &Shared, turn: usize, number: usize) -> Attempt {
     let url = endpoints.get(turn % endpoints.len().max(1)).cloned().unwrap_or_default();
 
     let start = Instant::now();
-    let is_acknowledged = tokio::time::timeout(PUT_TIMEOUT, put_at(shared, &url, number))
-        .await
-        .unwrap_or(false);
+    let result = tokio::time::timeout(PUT_TIMEOUT, put_at(shared, &url, number)).await;
 
     let mut last_served = shared.last_served.lock().unwrap();
-    if is_acknowledged {
-        last_served.insert(url, start);
-        return Attempt::Acknowledged;
-    }
-
-    // The client reports its own timeout as an error.
-    if start.elapsed() < PUT_TIMEOUT {
-        Attempt::Rejected
-    } else if last_served.get(&url).is_some_and(|sent| *sent > start) {
-        Attempt::Overtaken
-    } else {
-        Attempt::Stalled
+    match result {
+        Ok(Ok(())) => {
+            last_served.insert(url, start);
+            Attempt::Acknowledged
+        }
+        // The client reports its own timeout as an error.
+        Ok(Err(message)) if start.elapsed() < PUT_TIMEOUT => {
+            let met_auth_change = message == "etcdserver: revision of auth store is old";
+            *shared.outcome.lock().unwrap().errors.entry(message).or_default() += 1;
+            if met_auth_change {
+                Attempt::MetAuthChange
+            } else {
+                Attempt::Rejected
+            }
+        }
+        _ if last_served.get(&url).is_some_and(|sent| *sent > start) => Attempt::Overtaken,
+        _ => Attempt::Stalled,
     }
 }
 
-async fn put_at(shared: &Shared, url: &str, number: usize) -> bool {
-    let Some(mut client) = shared.client(url).await else {
-        return false;
-    };
-    let Ok(response) = client.put(key(&shared.prefix, number), number.to_string(), None).await else {
-        return false;
+/// Fails with the message of the error.
+async fn put_at(shared: &Shared, url: &str, number: usize) -> Result<(), String> {
+    let mut client = shared.client(url).await.ok_or("no connection")?;
+    let response = match client.put(key(&shared.prefix, number), number.to_string(), None).await {
+        Ok(response) => response,
+        Err(etcd_client::Error::GRpcStatus(status)) => return Err(status.message().to_owned()),
+        Err(error) => return Err(error.to_string()),
     };
 
     if let Some(header) = response.header() {
@@ -413,7 +419,7 @@ async fn put_at(shared: &Shared, url: &str, number: usize) -> bool {
         shared.term.fetch_max(header.raft_term(), Ordering::Relaxed);
     }
     *shared.acknowledged.lock().unwrap().entry(url.to_owned()).or_default() += 1;
-    true
+    Ok(())
 }
 
 fn key(prefix: &str, number: usize) -> String {

@@ -18,10 +18,12 @@ pub struct Outcome {
     /// Puts that failed after one retry at another endpoint.
     pub failed: usize,
     /// Failed puts that got an error on both attempts. Timeouts depend on the speed of the machine, so they
-    /// count only through their cause, in `interruptions`.
+    /// count only through their cause, in `interruptions`. Whether a put meets a change of users depends on that too.
     pub rejected: usize,
     /// Puts whose first proposal etcd dropped while the leader changed, and whose retry succeeded.
     pub dropped: usize,
+    /// How many attempts have failed with each error.
+    pub(super) errors: BTreeMap<String, usize>,
     /// The duration and the start of the slowest of the other puts.
     pub(super) slowest: Option<(Duration, Instant)>,
     /// When each endpoint was first interrupted in each way.
@@ -135,6 +137,11 @@ impl fmt::Display for Outcome {
             self.failed,
             self.rejected,
             self.lost
-        )
+        )?;
+
+        for (error, count) in &self.errors {
+            write!(f, "; {count} times: {error}")?;
+        }
+        Ok(())
     }
 }
