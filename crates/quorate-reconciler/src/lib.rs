@@ -12,19 +12,9 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! // What a platform observes before the first member exists.
-//! let observed = Observed {
-//!     cluster: "demo".into(),
-//!     desired: validate::check("demo", &EtcdClusterSpec::new(3)).map_err(|_| "invalid spec")?,
-//!     platform: PlatformKind::Local,
-//!     members: Vec::new(),
-//!     // ...
-//! #   uid: "1".into(), generation: None, record: Default::default(), certificates: Default::default(),
-//! #   snapshots: Vec::new(), orphaned_volumes: Vec::new(), successor: None, backups: None, restored: None,
-//! #   domain: None, hosts: Vec::new(), credentials: Default::default(), endpoints: Default::default(),
-//! #   ready_by_kubelet: Default::default(), first_starts: Vec::new(), user_cas: Default::default(),
-//! #   configurations: Default::default(), plaintext_volumes: Default::default(), lacks_service: false,
-//! #   backlog: None, optional_failures: Vec::new(), replaced_exposed_members: false, user_passwords: Default::default(),
-//! };
+//! let desired = validate::check("demo", &EtcdClusterSpec::new(3)).map_err(|_| "invalid spec")?;
+//! let observed = Observed::new(PlatformKind::Local, "demo".into(), "1".into(), desired);
+//!
 //! let world = observe_world(observed, &mut Clients::new(Default::default()), Policy::default(), None).await;
 //! assert!(!decide(&world, jiff::Timestamp::now()).steps().is_empty());
 //! # Ok(())

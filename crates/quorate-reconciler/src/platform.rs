@@ -86,6 +86,41 @@ pub struct Observed {
     pub first_starts: Vec<MemberName>,
 }
 
+impl Observed {
+    /// Returns the observation of a cluster that has no members and no stored state yet.
+    pub fn new(platform: PlatformKind, cluster: String, uid: String, desired: Desired) -> Self {
+        Self {
+            cluster,
+            uid,
+            platform,
+            desired,
+            generation: None,
+            record: Record::default(),
+            configurations: ConfigurationRecord::default(),
+            members: Vec::new(),
+            certificates: Sides::default(),
+            user_cas: BTreeSet::new(),
+            snapshots: Vec::new(),
+            orphaned_volumes: Vec::new(),
+            plaintext_volumes: BTreeSet::new(),
+            lacks_service: false,
+            successor: None,
+            backups: None,
+            backlog: None,
+            optional_failures: Vec::new(),
+            restored: None,
+            replaced_exposed_members: false,
+            domain: None,
+            hosts: Vec::new(),
+            credentials: Credentials::default(),
+            user_passwords: BTreeMap::new(),
+            endpoints: BTreeMap::new(),
+            ready_by_kubelet: BTreeSet::new(),
+            first_starts: Vec::new(),
+        }
+    }
+}
+
 /// The operations that the reconciler needs from a platform.
 ///
 /// An operation is complete when its future resolves. Each must be safe to repeat after a crash.

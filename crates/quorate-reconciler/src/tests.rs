@@ -65,35 +65,8 @@ impl Platform for EmptyPlatform {
         if self.0.fetch_add(1, Ordering::Relaxed) == HANGS {
             return std::future::pending().await;
         }
-        Ok(Observed {
-            configurations: Default::default(),
-            platform: PlatformKind::Local,
-            user_cas: Default::default(),
-            cluster: "demo".into(),
-            uid: "uid".into(),
-            generation: None,
-            desired: validate::check("demo", &EtcdClusterSpec::new(3)).unwrap(),
-            record: Record::default(),
-            members: Vec::new(),
-            certificates: Sides::each(|_| Certificates::default()),
-            snapshots: Vec::new(),
-            orphaned_volumes: Vec::new(),
-            lacks_service: false,
-            backlog: None,
-            optional_failures: Vec::new(),
-            replaced_exposed_members: false,
-            user_passwords: BTreeMap::new(),
-            plaintext_volumes: Default::default(),
-            successor: None,
-            backups: None,
-            hosts: Vec::new(),
-            restored: None,
-            domain: None,
-            credentials: Credentials::default(),
-            endpoints: BTreeMap::new(),
-            ready_by_kubelet: BTreeSet::new(),
-            first_starts: Vec::new(),
-        })
+        let desired = validate::check("demo", &EtcdClusterSpec::new(3)).unwrap();
+        Ok(Observed::new(PlatformKind::Local, "demo".into(), "uid".into(), desired))
     }
 
     does_nothing! {

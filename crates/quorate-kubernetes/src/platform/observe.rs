@@ -148,12 +148,7 @@ impl KubernetesPlatform {
         let backlog = self.shared.backlogs.lock().get(&key).copied();
 
         Ok(Observed {
-            cluster: self.objects.name.clone(),
-            uid: self.objects.uid.clone(),
-            platform: PlatformKind::Kubernetes,
-            user_cas: BTreeSet::new(),
             generation: cluster.metadata.generation,
-            desired,
             record: Record { serial: serial(&cluster, &members, &owned), ..record },
             configurations: parsed.configurations.clone(),
             members: observed_members,
@@ -176,9 +171,13 @@ impl KubernetesPlatform {
             ready_by_kubelet,
             first_starts,
             backlog,
-            optional_failures: Vec::new(),
-            replaced_exposed_members: false,
             user_passwords: self.user_passwords.lock().clone(),
+            ..Observed::new(
+                PlatformKind::Kubernetes,
+                self.objects.name.clone(),
+                self.objects.uid.clone(),
+                desired,
+            )
         })
     }
 

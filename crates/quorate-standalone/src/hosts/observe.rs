@@ -67,32 +67,23 @@ pub(super) fn observed(
         .map(|(entry, response)| host(stored_state, entry, response, desired.version));
     let mut observed = Observed {
         hosts: hosts.collect(),
-        cluster: stored_state.cluster.name.clone(),
-        uid: stored_state.cluster.uid.clone(),
         generation: Some(stored_state.cluster.generation),
-        platform: PlatformKind::Hosts,
         record: stored_state.cluster.record.clone(),
         configurations: stored_state.cluster.configurations.clone(),
         user_cas: user_cas(stored_state, &desired),
-        desired,
-        members: Vec::new(),
         certificates,
-        snapshots: Vec::new(),
-        orphaned_volumes: Vec::new(),
-        lacks_service: false,
-        plaintext_volumes: BTreeSet::new(),
-        successor: None,
         backups: Some(backups(stored_state, reports)),
         restored: stored_state.cluster.restored.as_ref().map(|restored| restored.message.clone()),
-        domain: None,
         credentials,
-        endpoints: BTreeMap::new(),
-        ready_by_kubelet: BTreeSet::new(),
-        first_starts: Vec::new(),
-        backlog: None,
         optional_failures: optional_failures(stored_state, reports),
         replaced_exposed_members: stored_state.extras.replaced_exposed_members,
         user_passwords: stored_state.logins().passwords(replica.password.as_ref()),
+        ..Observed::new(
+            PlatformKind::Hosts,
+            stored_state.cluster.name.clone(),
+            stored_state.cluster.uid.clone(),
+            desired,
+        )
     };
     observed.desired.report(ProblemKind::Warning, zone_warning(&observed.hosts));
 

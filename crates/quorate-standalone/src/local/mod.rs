@@ -201,33 +201,21 @@ impl LocalPlatform {
             && restore::replaced_exposed_members(&self.dir).unwrap_or_default();
 
         Ok(Observed {
-            cluster: record.name,
-            uid: record.uid,
-            platform: PlatformKind::Local,
-            user_cas: BTreeSet::new(),
             generation: Some(record.generation),
-            desired,
             record: record.record,
             configurations: record.configurations,
             members,
             certificates,
             credentials: self.members.credentials()?,
             snapshots: self.members.snapshots.seen(),
-            orphaned_volumes: Vec::new(),
-            lacks_service: false,
-            plaintext_volumes: BTreeSet::new(),
-            successor: None,
             backups: Some(backups),
-            hosts: Vec::new(),
             restored: record.restored.map(|restored| restored.message),
-            domain: None,
             endpoints,
-            ready_by_kubelet: BTreeSet::new(),
-            first_starts: Vec::new(),
             backlog: self.backlog.backlog(),
             optional_failures: self.failures.all(),
             replaced_exposed_members,
             user_passwords,
+            ..Observed::new(PlatformKind::Local, record.name, record.uid, desired)
         })
     }
 
