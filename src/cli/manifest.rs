@@ -164,6 +164,7 @@ pub(super) fn risks(name: &str, spec: &EtcdClusterSpec) -> Vec<String> {
     };
 
     let mut risks = member::incompatibilities(&desired.options, desired.version);
+    risks.extend(desired.not_applied().map(str::to_owned));
     if desired.server_only
         && let Some(reason) = server_only::refusal(desired.version)
     {

@@ -17,6 +17,13 @@ pub struct MaintenanceSpec {
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::MAINTENANCE_MODES))]
     pub defragment: Option<String>,
+    /// Limits routine defragmentation to the hour that follows each scheduled time, such as "0 3 * * *". The
+    /// syntax is that of spec.backup.schedule. A member whose database file has reached 90% of the quota does not
+    /// wait. If unset, members are defragmented at any time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = rules::SCHEDULE_LENGTH))]
+    #[x_kube(validation = rules::schedule())]
+    pub defragment_schedule: Option<String>,
     /// Controls recovery from the NOSPACE alarm: Automatic (the default) or Never. With Automatic, Quorate
     /// compacts the history beyond autoCompactionRetention, defragments the members and disarms the alarm.
     /// Keys are never deleted.
@@ -37,6 +44,7 @@ impl From<MaintenanceSpec> for Maintenance {
         let is_enabled = |mode: Option<String>| mode.as_deref() != Some("Never");
         Self {
             defragment: is_enabled(spec.defragment),
+            defragment_schedule: spec.defragment_schedule,
             make_space: is_enabled(spec.make_space),
             replace_corrupt: is_enabled(spec.replace_corrupt),
         }

@@ -7,8 +7,8 @@
 //! ```
 //! use quorate_backup::schedule;
 //!
-//! let last = "2026-01-01T12:00:00Z".parse()?;
-//! assert_eq!(schedule::next("30 2 * * *", last), Some("2026-01-02T02:30:00Z".parse()?));
+//! let now = "2026-01-15T12:00:00Z".parse()?;
+//! assert_eq!(schedule::oldest("2w", now), Some("2026-01-01T12:00:00Z".parse()?));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 

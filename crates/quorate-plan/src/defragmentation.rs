@@ -1,4 +1,4 @@
-//! Decides whether a member's database is worth defragmenting.
+//! Decides whether a member's database is worth defragmenting, and when.
 
 use std::time::Duration;
 
@@ -17,16 +17,44 @@ const MIN_FREE_PERCENT: i64 = 45;
 const MIN_FREE_PERCENT_WHEN_FULL: i64 = 5;
 /// The minimum interval between routine defragmentations of a member, and before retrying a failed one.
 const PAUSE: Duration = Duration::from_secs(600);
+/// How long after a scheduled time the routine defragmentation of a member may begin. A window that is missed is not
+/// made up for, because the pause would then fall into the hours that the schedule is meant to protect.
+pub const WINDOW: Duration = Duration::from_hours(1);
 
 /// Returns whether a member should be defragmented, either routinely or to clear the NOSPACE alarm.
 pub fn is_due(world: &World, member: &Member, now: Timestamp) -> bool {
     member.report.as_ref().is_some_and(|report| {
-        is_fragmented(world, member, report, now) || may_reclaim_space(world, member, report, now)
+        is_routine_due(world, member, report, now) || may_reclaim_space(world, member, report, now)
     })
 }
 
+/// Returns whether the routine defragmentation of a member may begin.
+pub(crate) fn is_routine_due(world: &World, member: &Member, report: &Report, now: Timestamp) -> bool {
+    is_fragmented(world, member, report, now) && !waits_for_window(world, member, report, now)
+}
+
+/// Returns the start of the window that a fragmented member waits for.
+pub(crate) fn postponed_until(world: &World, now: Timestamp) -> Option<Timestamp> {
+    for member in &world.members {
+        if let Some(report) = &member.report
+            && is_fragmented(world, member, report, now)
+            && waits_for_window(world, member, report, now)
+        {
+            return world.findings.window;
+        }
+    }
+
+    None
+}
+
+fn waits_for_window(world: &World, member: &Member, report: &Report, now: Timestamp) -> bool {
+    let has_schedule = world.desired.maintenance.defragment_schedule.is_some();
+    let is_open = world.findings.window.is_some_and(|start| start <= now);
+    has_schedule && !is_open && !is_near_quota(member, report)
+}
+
 /// Returns whether a member has enough free space for a routine defragmentation.
-pub(crate) fn is_fragmented(world: &World, member: &Member, report: &Report, now: Timestamp) -> bool {
+fn is_fragmented(world: &World, member: &Member, report: &Report, now: Timestamp) -> bool {
     let last_run = world.findings.defragmented.get(&member.name);
     let is_pause_over = last_run.is_none_or(|(at, _)| waited(*at, now) >= PAUSE);
 

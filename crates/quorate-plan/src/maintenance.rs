@@ -16,10 +16,12 @@ const MIN_GROWTH_SPAN: SignedDuration = SignedDuration::from_hours(4);
 const SENDS_SNAPSHOT: &str = "it is sending a snapshot";
 
 /// The maintenance tasks that run automatically.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Maintenance {
     /// Whether to defragment members that have enough free space to reclaim.
     pub defragment: bool,
+    /// The cron schedule that opens the [windows](crate::defragmentation::WINDOW) for routine defragmentation.
+    pub defragment_schedule: Option<String>,
     /// Whether to reclaim space and disarm the alarm when NOSPACE is raised.
     pub make_space: bool,
     /// Whether to replace a member whose data differs from that of a quorum.
@@ -34,6 +36,8 @@ pub struct Findings {
     pub defragmenting: Option<MemberName>,
     /// For each member that was defragmented since the last compaction: the time, and the error if it failed.
     pub defragmented: BTreeMap<MemberName, (Timestamp, Option<String>)>,
+    /// The start of the window for routine defragmentation that is open, or else of the next one.
+    pub window: Option<Timestamp>,
     /// etcd's compact revision. Queried only while NOSPACE is raised.
     pub compacted: Option<i64>,
     /// The key prefixes that use the most bytes. Measured only while NOSPACE is raised.

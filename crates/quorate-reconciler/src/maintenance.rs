@@ -6,10 +6,11 @@ use jiff::Timestamp;
 use quorate_etcd::{Call, Failure, MemberClient};
 use quorate_plan::{
     ClusterId, Member, MemberName, World, comparison,
-    defragmentation::is_due,
+    defragmentation::{WINDOW, is_due},
     elapsed,
     maintenance::{Findings, FsyncCounters, Sample},
 };
+use quorate_util::cron;
 use tokio::{task::JoinHandle, time::Instant};
 use tracing::{debug, info, warn};
 
@@ -81,6 +82,7 @@ impl Maintenance {
 
         self.findings.agreed = comparison::last_match(world).or(self.findings.agreed);
         world.findings = self.findings.clone();
+        world.findings.window = window(world, Timestamp::now());
         if self.findings.defragmenting.is_none() {
             world.findings.defragmenting = Box::pin(inherited_defragmentation(world, clients)).await;
         }
@@ -173,6 +175,14 @@ impl Maintenance {
         self.findings.defragmenting = Some(name.clone());
         self.defragmenting = Some(tokio::spawn(async move { client.defragment().await }));
     }
+}
+
+/// Returns the value of [`Findings::window`].
+fn window(world: &World, now: Timestamp) -> Option<Timestamp> {
+    let schedule = world.desired.maintenance.defragment_schedule.as_ref()?;
+    // An `H` stands for another time than in the cluster's backup schedule.
+    let schedule = cron::spread(schedule, &format!("{}/defragment", world.uid));
+    cron::next(&schedule, now.checked_sub(WINDOW).ok()?)
 }
 
 /// Returns the member that is still running a defragmentation started by a previous reconciler. A member that

@@ -1,5 +1,5 @@
-//! Utilities that know nothing about etcd clusters: YAML, atomic file writes, child processes, cgroups and
-//! stop signals.
+//! Utilities that know nothing about etcd clusters: YAML, atomic file writes, child processes, cgroups,
+//! schedules and stop signals.
 //!
 //! ```
 //! use std::collections::BTreeMap;
@@ -15,6 +15,7 @@
 //! ```
 
 pub mod cgroup;
+pub mod cron;
 pub mod files;
 pub mod shutdown;
 pub mod subprocess;

@@ -175,7 +175,7 @@ fn not_a_string(field: &str, text: &str) -> Option<String> {
             return Some(missing_patch(text).unwrap_or_else(unknown));
         }
         "spec.backup.keep" => return Some(format!("{text} has no unit: {}", rules::RETENTION_FORMAT)),
-        "spec.backup.schedule" => {
+        "spec.backup.schedule" | "spec.maintenance.defragmentSchedule" => {
             return Some(format!("{text} is not a schedule: {}", rules::SCHEDULE_FORMAT));
         }
         "spec.bootstrap.from.timeline" => {

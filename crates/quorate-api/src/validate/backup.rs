@@ -16,13 +16,7 @@ const ROOT: &str = "spec.bootstrap.from";
 pub(super) fn check_policy(policy: &BackupPolicy, problems: &mut Problems) {
     check_store("spec.backup", &policy.store, problems);
 
-    let schedule = &policy.schedule;
-    if !is_schedule(schedule) {
-        problems.add(
-            "spec.backup.schedule",
-            format!("{schedule:?} is not a cron schedule: {}", rules::SCHEDULE_FORMAT),
-        );
-    }
+    check_schedule("spec.backup.schedule", &policy.schedule, problems);
 
     if let Some(keep) = &policy.keep
         && !is_retention(keep)
@@ -165,6 +159,12 @@ fn check_object_name(name: Option<&str>) -> Result<(), String> {
         return Err(format!("a name must be 1 to {} characters", rules::NAME_LENGTH));
     }
     Ok(())
+}
+
+pub(super) fn check_schedule(field: &str, schedule: &str, problems: &mut Problems) {
+    if !is_schedule(schedule) {
+        problems.add(field, format!("{schedule:?} is not a cron schedule: {}", rules::SCHEDULE_FORMAT));
+    }
 }
 
 fn is_schedule(text: &str) -> bool {

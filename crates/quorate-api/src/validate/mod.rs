@@ -18,6 +18,7 @@ use quorate_plan::{
     security::{Listeners, tls_source},
     version::{self, DEFAULT_VERSION},
 };
+use quorate_util::cron;
 
 use super::{EtcdClusterSpec, MaintenanceSpec, Storage, Tls, join, rules, user_rules};
 
@@ -125,7 +126,7 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
             restores: spec.source().is_some(),
             joins: spec.join().is_some(),
             join_request: None,
-            problems: warnings.collect(),
+            problems: warnings.chain(unusable_defragment_schedule(spec)).collect(),
             pod: None,
         }),
         _ => Err(problems.0),
@@ -238,7 +239,7 @@ fn check_join(spec: &EtcdClusterSpec, problems: &mut Problems) {
 }
 
 fn check_maintenance(spec: &EtcdClusterSpec, problems: &mut Problems) {
-    let MaintenanceSpec { defragment, make_space, replace_corrupt } =
+    let MaintenanceSpec { defragment, defragment_schedule, make_space, replace_corrupt } =
         spec.maintenance.clone().unwrap_or_default();
     for (field, mode) in
         [("defragment", defragment), ("makeSpace", make_space), ("replaceCorrupt", replace_corrupt)]
@@ -251,9 +252,20 @@ fn check_maintenance(spec: &EtcdClusterSpec, problems: &mut Problems) {
         );
     }
 
+    if let Some(schedule) = &defragment_schedule {
+        backup::check_schedule("spec.maintenance.defragmentSchedule", schedule, problems);
+    }
+
     if spec.asleep && spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some()) {
         problems.add("spec.asleep", rules::SLEEP_LOSES_DATA);
     }
+}
+
+/// Reports a schedule that is well formed but never due, which no CEL rule can detect.
+fn unusable_defragment_schedule(spec: &EtcdClusterSpec) -> Option<SpecProblem> {
+    let reason = cron::check(spec.maintenance.as_ref()?.defragment_schedule.as_ref()?).err()?;
+    let message = format!("spec.maintenance.defragmentSchedule is not applied: {reason}");
+    Some(SpecProblem { kind: ProblemKind::Invalid, message })
 }
 
 fn check_auth(spec: &EtcdClusterSpec, problems: &mut Problems) -> Option<bool> {

@@ -11,7 +11,7 @@ use crate::{
     },
     configuration::options_in_effect,
     decision::{Decision, Operation, OperationKind, WaitingOn},
-    defragmentation::{is_fragmented, is_near_quota, may_reclaim_space, unused_percent},
+    defragmentation::{is_near_quota, is_routine_due, may_reclaim_space, unused_percent},
     step::Step,
     view::{ListedMember, View},
     world::{Member, Report, waited},
@@ -96,7 +96,7 @@ fn abort_snapshot(view: &View<'_>) -> Option<Decision> {
 
 /// Defragments the next member that has enough free space to reclaim.
 pub(crate) fn defragment(view: &View<'_>) -> Option<Decision> {
-    next(view, |member, report| is_fragmented(view.world, member, report, view.now))
+    next(view, |member, report| is_routine_due(view.world, member, report, view.now))
 }
 
 fn next(view: &View<'_>, is_due: impl Fn(&Member, &Report) -> bool) -> Option<Decision> {

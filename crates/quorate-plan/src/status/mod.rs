@@ -42,6 +42,7 @@ use super::{
     backups::VerifiedBackup,
     certificates::Source,
     changes::{majority, roll},
+    defragmentation,
     divergence::Outcome,
     join::Join,
     rules::authorities,
@@ -86,6 +87,9 @@ pub struct ClusterStatus {
     /// hours after the operator starts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub daily_growth: Option<i64>,
+    /// When a defragmentation that waits for spec.maintenance.defragmentSchedule will begin. Absent if none waits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_defragmentation: Option<String>,
     /// The members, sorted by name.
     pub members: Vec<MemberStatus>,
     /// The state of the certificates. Absent if TLS is disabled.
@@ -368,6 +372,7 @@ fn without_conditions(
         backup: None,
         join: world.record.join.clone(),
         daily_growth: world.findings.growth(0).map(|(daily, _)| daily),
+        next_defragmentation: defragmentation::postponed_until(world, view.now).map(format_time),
         db: largest_db.map(amount).unwrap_or_default(),
         members,
         certificates: certificates(view),

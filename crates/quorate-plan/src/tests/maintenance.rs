@@ -14,7 +14,12 @@ const MB: i64 = 1_000_000;
 /// Returns three members whose database files have `file` MB, of which `in_use` MB are in use.
 fn sized(file: i64, in_use: i64) -> World {
     cluster(3, 3).with(|world| {
-        world.desired.maintenance = Maintenance { defragment: true, make_space: true, replace_corrupt: true };
+        world.desired.maintenance = Maintenance {
+            defragment: true,
+            defragment_schedule: None,
+            make_space: true,
+            replace_corrupt: true,
+        };
         for report in world.members.iter_mut().filter_map(|member| member.report.as_mut()) {
             (report.db_size, report.db_size_in_use, report.revision) = (file * MB, in_use * MB, 5000);
         }
@@ -58,6 +63,37 @@ fn one_member_at_a_time_is_defragmented_and_never_the_leader() {
         ("another is ill", sized(100, 55).change(3, unready), "wait"),
         ("never", sized(100, 55).with(never), "settled"),
     ]);
+}
+
+#[test]
+fn a_routine_defragmentation_waits_for_its_window_unless_the_quota_is_near() {
+    let window = |start| {
+        move |world: &mut World| {
+            world.desired.maintenance.defragment_schedule = Some("0 3 * * *".into());
+            world.findings.window = start;
+        }
+    };
+    let open = Some(ago(60));
+    let tonight = Some(ago(-3600));
+
+    check([
+        ("open", sized(100, 55).with(window(open)), "Drain 2"),
+        ("open, but not worth it", sized(100, 90).with(window(open)), "settled"),
+        ("closed", sized(100, 55).with(window(tonight)), "settled"),
+        ("never due", sized(100, 55).with(window(None)), "settled"),
+        ("closed during the drain", sized(100, 55).drained(2).with(window(tonight)), "Undrain 2"),
+        ("near the quota", sized(2000, 500).with(window(tonight)), "Drain 2"),
+        ("full", full(2100).with(window(tonight)), "Drain 2"),
+    ]);
+
+    for (world, expected) in [
+        (sized(100, 55).with(window(tonight)), tonight),
+        (sized(100, 90).with(window(tonight)), None),
+        (sized(100, 55).with(window(open)), None),
+        (sized(2000, 500).with(window(tonight)), None),
+    ] {
+        assert_eq!(world.status().next_defragmentation, expected.map(|time| format!("{time:.0}")));
+    }
 }
 
 #[test]

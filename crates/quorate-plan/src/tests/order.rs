@@ -149,7 +149,8 @@ const EXCLUSIVE: &[(&str, &str)] = &[
 ];
 
 fn healthy() -> World {
-    let maintenance = Maintenance { defragment: true, make_space: true, replace_corrupt: true };
+    let maintenance =
+        Maintenance { defragment: true, defragment_schedule: None, make_space: true, replace_corrupt: true };
     cluster(5, 5).with(|world| world.desired.maintenance = maintenance)
 }
 

@@ -24,6 +24,7 @@ use quorate_plan::{
     backups::{Recording, StoreCheck},
     status::{ClusterStatus, ConditionType},
 };
+use quorate_util::cron;
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep, timeout},
@@ -208,7 +209,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             let suspended = self.suspend_reason(&spec).await;
             let desired = spec.backup.map(|policy| BackupSettings {
                 name,
-                schedule: schedule::spread(&policy.schedule, &uid),
+                schedule: cron::spread(&policy.schedule, &uid),
                 policy,
                 suspended,
             });
@@ -336,14 +337,14 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
     /// Takes each backup when it is due. Backups that were missed while no reconciler ran result in a single backup.
     async fn on_schedule(&self, schedule: &str, extra: Option<ExtraBackups>, spec: &EtcdBackupSpec) {
         let (mut last, mut failed) = self.resume_schedule().await;
-        let mut scheduled = schedule::next(schedule, last);
+        let mut scheduled = cron::next(schedule, last);
 
         loop {
             let now = Timestamp::now();
             // The clock may have been set back.
             if schedule::is_future(last, now) {
                 last = now;
-                scheduled = schedule::next(schedule, last);
+                scheduled = cron::next(schedule, last);
             }
             if let Some(failed) = &mut failed {
                 failed.at = failed.at.min(now);
@@ -376,7 +377,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             // Saved only now, so that an interrupted backup is taken up again.
             if matches!(due, DueBackup::Scheduled(_)) {
                 last = now;
-                scheduled = schedule::next(schedule, last);
+                scheduled = cron::next(schedule, last);
                 self.edit_schedule(|file| file.scheduled = Some(last)).await;
             }
         }

@@ -26,6 +26,7 @@ const FIELDS: &[&str] = &[
     "compression",
     "db",
     "defragment",
+    "defragmentSchedule",
     "deletionPolicy",
     "dnsName",
     "drained",

@@ -150,7 +150,12 @@ fn status_table(status: &ClusterStatus, wide: bool) -> String {
     sections.extend(restorable_table(status, Layout::Full));
     sections.push(conditions_table(&status.conditions));
     sections.extend(operation_line(status));
+    sections.extend(defragmentation_line(status));
     sections.join("\n")
+}
+
+fn defragmentation_line(status: &ClusterStatus) -> Option<String> {
+    Some(format!("Defragmentation is postponed until {}\n", status.next_defragmentation.as_ref()?))
 }
 
 fn headline(status: &ClusterStatus) -> String {

@@ -3,8 +3,8 @@
 use quorate_plan::status::{ClusterStatus, Condition, ConditionType, MemberStatus, Reason};
 
 use super::{
-    CONDITION_HEADER, bytes, certificates_table, condition_row, is_healthy, operation_title, ready_members,
-    restorable_table,
+    CONDITION_HEADER, bytes, certificates_table, condition_row, defragmentation_line, is_healthy,
+    operation_title, ready_members, restorable_table,
 };
 use crate::cli::ui::{layout::Layout, table::or_dash};
 
@@ -28,6 +28,7 @@ pub(super) fn text(status: &ClusterStatus, width: usize) -> String {
         }
         sections.push(layout.paragraph("", &text));
     }
+    sections.extend(defragmentation_line(status));
 
     sections.join("\n")
 }

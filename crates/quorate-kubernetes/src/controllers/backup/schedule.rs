@@ -11,6 +11,7 @@ use quorate_backup::schedule::{
     is_future,
 };
 use quorate_plan::backlog::Attempts;
+use quorate_util::cron;
 
 use super::status::{last_finished, terminal_condition, unstarted};
 use crate::{cache::store::Identity, labels, render};
@@ -90,7 +91,7 @@ fn open_scheduled_time(
         .unwrap_or_default();
 
     let schedule =
-        schedule::spread(&policy.schedule, &Identity::from_metadata(&cluster.metadata).key().to_string());
+        cron::spread(&policy.schedule, &Identity::from_metadata(&cluster.metadata).key().to_string());
     while let Due::Since(time) = schedule::due(&schedule, last, now) {
         // The backup of this time exists if the clocks of the operator and the API server have differed.
         let backup = render::scheduled_backup(cluster, policy, time);
