@@ -166,6 +166,7 @@ pub fn none(size: i64) -> World {
         divergence: None,
         orphaned_volumes: Vec::new(),
         lacks_service: false,
+        pod_refusal: None,
         plaintext_volumes: Default::default(),
         successor: None,
         source_members: Vec::new(),

@@ -271,6 +271,7 @@ pub async fn observe_world(
         divergence,
         orphaned_volumes: observed.orphaned_volumes,
         lacks_service: observed.lacks_service,
+        pod_refusal: observed.pod_refusal,
         plaintext_volumes: observed.plaintext_volumes,
         successor,
         backups: observed.backups,

@@ -56,6 +56,8 @@ pub struct Observed {
     pub plaintext_volumes: BTreeSet<MemberName>,
     /// See [`World::lacks_service`].
     pub lacks_service: bool,
+    /// See [`World::pod_refusal`].
+    pub pod_refusal: Option<ProblemKind>,
     /// The cluster that will replace this cluster with different data.
     pub successor: Option<Successor>,
     /// The state of the backups, or `None` if the platform does not know it yet.
@@ -104,6 +106,7 @@ impl Observed {
             orphaned_volumes: Vec::new(),
             plaintext_volumes: BTreeSet::new(),
             lacks_service: false,
+            pod_refusal: None,
             successor: None,
             backups: None,
             backlog: None,

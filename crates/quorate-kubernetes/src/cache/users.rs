@@ -8,7 +8,10 @@ use std::{
 use kube::ResourceExt;
 use parking_lot::Mutex;
 use quorate_api::{self as api, EtcdCluster, EtcdUser, EtcdUserStatus, UserPassword, UserSecret};
-use quorate_plan::auth::{AuthStore, Permission, Users};
+use quorate_plan::{
+    auth::{AuthStore, Permission, Users},
+    status::Condition,
+};
 use tokio::sync::Notify;
 
 use super::{
@@ -60,6 +63,11 @@ impl UserView {
     /// Returns whether the cluster accepts users from this user's namespace.
     pub(crate) fn is_allowed(&self, cluster: &EtcdCluster) -> bool {
         allows(cluster, &self.identity.namespace)
+    }
+
+    /// Returns whether the status says that the user is ready with its current spec.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.is_observed() && self.status.conditions.iter().any(Condition::is_true)
     }
 
     /// Returns whether the status describes the current spec.

@@ -42,7 +42,7 @@ use entries::{CLIENT_ENTRIES, EntryNames};
 pub(crate) use secrets::SecretView;
 pub(crate) use secrets::Secrets;
 use source::CertificateSource;
-pub(super) use users::{UserInputs, UserSecretState, UserSource};
+pub(super) use users::{UserError, UserInputs, UserSecretState, UserSource};
 
 use quorate_api::{BackupPolicy, EtcdCluster};
 use quorate_etcd::{Credentials, Identity, OperatorCredentials, OperatorIdentity};

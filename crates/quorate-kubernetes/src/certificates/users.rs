@@ -15,6 +15,7 @@ use quorate_plan::{Policy, Scheme, Side};
 use super::{ClusterCertificates, SecretView, Secrets};
 use crate::{
     cache::users::UserView,
+    error::CallError,
     labels::{self, velero_restore},
     render::{self, SecretData},
 };
@@ -22,13 +23,32 @@ use crate::{
 /// The maximum age of a cached Secret with a user's password.
 const PASSWORD_MAX_AGE: Duration = Duration::from_secs(15);
 
+/// Why a user's password cannot be read, or its Secret cannot be written.
+#[derive(Debug, Clone)]
+pub(crate) enum UserError {
+    /// The cause lasts until somebody removes it.
+    Lasting(String),
+    /// A request has failed, which says nothing about the user's credentials.
+    Unknown(String),
+}
+
+impl From<CallError> for UserError {
+    fn from(error: CallError) -> Self {
+        if error.is_refusal() {
+            Self::Lasting(error.to_string())
+        } else {
+            Self::Unknown(error.to_string())
+        }
+    }
+}
+
 impl Secrets {
     /// Returns a user's own password, `None` if it has a generated one, or the reason why it cannot be read.
     pub(crate) async fn own_password(
         &self,
         user: &UserView,
         source: &UserPassword,
-    ) -> Result<Option<Password>, String> {
+    ) -> Result<Option<Password>, UserError> {
         let Some(name) = &source.secret_name else {
             return Ok(None);
         };
@@ -36,13 +56,12 @@ impl Secrets {
         let key = source.key.as_deref().unwrap_or("password");
         let secret = self
             .get(&user.identity.namespace, name, PASSWORD_MAX_AGE)
-            .await
-            .map_err(|error| error.to_string())?
-            .ok_or_else(|| format!("Secret {name} not found"))?;
+            .await?
+            .ok_or_else(|| UserError::Lasting(format!("Secret {name} not found")))?;
 
         match secret.held.get(key).map(|text| Password::new(text)) {
             Some(password) if !password.reveal().is_empty() => Ok(Some(password)),
-            _ => Err(format!("Secret {name} has no text in the key {key}")),
+            _ => Err(UserError::Lasting(format!("Secret {name} has no text in the key {key}"))),
         }
     }
 }
@@ -167,7 +186,7 @@ impl ClusterCertificates<'_> {
         spec: &UserSecret,
         inputs: &UserInputs,
         source: &UserSource,
-    ) -> Result<UserSecretState, String> {
+    ) -> Result<UserSecretState, UserError> {
         let writer = &self.secrets.writer;
         let owner = &user.identity;
         let name = spec.name.clone().unwrap_or_else(|| format!("{}-etcd", owner.name));
@@ -176,16 +195,13 @@ impl ClusterCertificates<'_> {
         let render_secret =
             |data| render::user_secret(&owner.namespace, name.clone(), (&owner.name, &owner.uid), data);
 
-        let mut existing = writer
-            .secret(&owner.namespace, &name)
-            .await
-            .map_err(|error| error.to_string())?;
+        let mut existing = writer.secret(&owner.namespace, &name).await?;
         if let Some(secret) = &existing
             && source.is_restored(secret, &user)
         {
             let rendered = render_secret(SecretData::new());
             let adopted = writer.set_secret_owners(secret, rendered.owner_references()).await;
-            existing = Some(adopted.map_err(|error| error.to_string())?);
+            existing = Some(adopted?);
         }
 
         if existing.is_none() && !inputs.may_create {
@@ -200,32 +216,26 @@ impl ClusterCertificates<'_> {
             .as_ref()
             .is_some_and(|secret| secret.owner.as_ref() != Some(&owner.uid))
         {
-            return Err(format!(
+            return Err(UserError::Lasting(format!(
                 "Secret {name} already exists and is not owned by this EtcdUser, so it is left unchanged; \
                  delete the Secret or set spec.secret.name"
-            ));
+            )));
         }
 
         let data = existing.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
         let desired = source
             .authorities
             .files_of(&user, &data, Timestamp::now(), Policy::kubernetes().certificate_lifetime)
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| UserError::Lasting(error.to_string()))?;
         let certificate = desired.get(user.name_of("tls.crt")).and_then(|pem| Certificate::read(pem).ok());
 
         if let Some(secret) = existing {
             let entries = changes(&user, &data, desired, is_tls);
             if !entries.is_empty() {
-                writer
-                    .change_secret(&secret.identity, &entries)
-                    .await
-                    .map_err(|error| error.to_string())?;
+                writer.change_secret(&secret.identity, &entries).await?;
             }
         } else {
-            writer
-                .create_secret(&render_secret(desired))
-                .await
-                .map_err(|error| error.to_string())?;
+            writer.create_secret(&render_secret(desired)).await?;
         }
 
         Ok(UserSecretState::Issued(certificate.map(|certificate| certificate.until)))

@@ -12,7 +12,7 @@ use quorate_etcd::OperatorCredentials;
 use quorate_member::guard::protocol::ResourceReport;
 use quorate_pki::Password;
 use quorate_plan::{
-    Contents, MemberName, MissingRole, ProblemKind, Sides, backlog::Backlog, backups::Backups,
+    Contents, MemberName, MissingRole, PodSettings, ProblemKind, Sides, backlog::Backlog, backups::Backups,
     status::ClusterStatus,
 };
 use tokio::sync::{Notify, mpsc};
@@ -165,6 +165,8 @@ pub(crate) struct KubernetesPlatform {
     pub(super) ensured: Mutex<Option<Arc<ParsedCluster>>>,
     /// Whether the cluster had no client Service after the last attempt to create it.
     pub(super) lacks_service: Mutex<bool>,
+    /// The Pod settings of the spec that the API server has last refused in a trial, and how.
+    pub(super) pod_refusal: Mutex<Option<Box<(PodSettings, ProblemKind)>>>,
     /// The EtcdCluster that this pass has observed. An idle cluster keeps none.
     pub(super) observed: Mutex<Option<Arc<ParsedCluster>>>,
     /// Notified when any of the cluster's objects changes.
@@ -209,6 +211,7 @@ impl KubernetesPlatform {
             shared,
             ensured: Mutex::default(),
             lacks_service: Mutex::default(),
+            pod_refusal: Mutex::default(),
             observed: Mutex::default(),
             changed,
             volumes: Volumes::default(),

@@ -209,5 +209,5 @@ impl KubernetesPlatform {
 }
 
 fn is_transient(error: &KubernetesError) -> bool {
-    matches!(error, KubernetesError::Call(call) if call.passes())
+    matches!(error, KubernetesError::Call(call) if call.is_transient())
 }

@@ -148,7 +148,7 @@ impl Nodes {
         }
     }
 
-    /// Returns the cached list unless it is older than `ttl` says. Fails only on a transient error.
+    /// Returns the cached list unless it is older than `ttl` says. A missing permission is no error.
     async fn read(
         &self,
         writer: &ApiWriter,
@@ -165,11 +165,11 @@ impl Nodes {
 
         let nodes = match writer.list_nodes(params).await {
             Ok(nodes) => Some(nodes.into_iter().map(trimmed).collect()),
-            Err(error) if error.passes() => return Err(error),
-            Err(error) => {
+            Err(error) if error.is_forbidden() => {
                 debug!(%error, "cannot read nodes");
                 None
             }
+            Err(error) => return Err(error),
         };
 
         let mut cache = self.0.lock();

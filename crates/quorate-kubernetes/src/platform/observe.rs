@@ -156,6 +156,7 @@ impl KubernetesPlatform {
             credentials,
             snapshots,
             lacks_service: *self.lacks_service.lock(),
+            pod_refusal: self.refusal_of(desired.pod.as_ref()),
             plaintext_volumes: orphaned
                 .iter()
                 .filter(|name| self.had_plaintext_peers(name))

@@ -65,9 +65,10 @@ impl KubernetesPlatform {
             return Some(PodWait::OtherVolume(message));
         }
 
-        match volumes::is_local(writer, pvc?).await {
-            Ok(true) => Some(PodWait::LocalVolume(message)),
-            Ok(false) | Err(_) => Some(PodWait::Infrastructure(message)),
+        if volumes::is_local(writer, pvc?).await.ok()? {
+            Some(PodWait::LocalVolume(message))
+        } else {
+            Some(PodWait::Infrastructure(message))
         }
     }
 }

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_api::{EtcdMember, EtcdMemberSpec};
 use quorate_member::guard::protocol::TryOptions;
-use quorate_plan::{Change, Member, MemberName, PodSettings, TrialError};
+use quorate_plan::{Change, Member, MemberName, PodSettings, ProblemKind, TrialError};
 
 use super::{
     cluster::KubernetesPlatform,
@@ -38,7 +38,7 @@ pub(super) fn classify(error: KubernetesError) -> TrialError {
     let cause = error.to_string();
     match error {
         KubernetesError::Render(_) => TrialError::Rejected(cause),
-        KubernetesError::Call(call) if call.refused() => TrialError::Rejected(cause),
+        KubernetesError::Call(call) if call.is_refusal() => TrialError::Rejected(cause),
         _ => TrialError::Unknown(cause),
     }
 }
@@ -83,10 +83,28 @@ impl KubernetesPlatform {
 
         // A second Pod of the successor would count toward the quotas twice.
         if !successor_has_pod {
-            self.try_pod_creation(&pod, &next, name).await?;
+            let result = self.try_pod_creation(&pod, &next, name).await;
+            if parsed.desired.pod.as_ref() == Some(&settings) {
+                self.record_pod_trial(settings, &result);
+            }
+            result?;
         }
 
         Ok(coverage)
+    }
+
+    fn record_pod_trial(&self, settings: PodSettings, result: &Result<(), KubernetesError>) {
+        match result.as_ref().map_err(KubernetesError::problem_kind) {
+            Ok(()) => *self.pod_refusal.lock() = None,
+            Err(ProblemKind::NotApplied) => {}
+            Err(kind) => *self.pod_refusal.lock() = Some(Box::new((settings, kind))),
+        }
+    }
+
+    /// Returns how the API server has last refused a Pod with these settings.
+    pub(super) fn refusal_of(&self, settings: Option<&PodSettings>) -> Option<ProblemKind> {
+        let (refused, kind) = *self.pod_refusal.lock().clone()?;
+        (settings == Some(&refused)).then_some(kind)
     }
 
     fn reserved_successor(&self, predecessor: &MemberName) -> Option<Arc<MemberView>> {

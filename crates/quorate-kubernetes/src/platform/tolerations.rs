@@ -46,7 +46,7 @@ impl KubernetesPlatform {
             let was_examined = self.examined_pods.lock().contains(&pod.identity.uid);
             if !was_examined {
                 match Box::pin(self.protect_from_eviction(&member, &pod)).await {
-                    Err(error) if error.passes() || error.conflict() || error.not_found() => continue,
+                    Err(error) if !error.is_refusal() || error.not_found() => continue,
                     Err(error) => {
                         warn!(member = pod.identity.name, %error, "cannot protect the member from eviction");
                     }

@@ -78,7 +78,7 @@ impl Reservation<'_> {
         if !self.is_requested(pod) {
             match self.request(pod).await {
                 Err(error) if error.exceeds_node() => return Ok(Room::Lacking(error.to_string())),
-                Err(error) if error.refused() => return Ok(Room::NotLacking),
+                Err(error) if error.is_refusal() => return Ok(Room::NotLacking),
                 result => result?,
             }
         }

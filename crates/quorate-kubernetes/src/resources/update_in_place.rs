@@ -110,7 +110,7 @@ impl InPlaceUpdates {
     ) -> Result<(), KubernetesError> {
         let result = match own_pod(objects, member) {
             Some(pod) => match change_pod(objects, cluster, context, member, &pod).await {
-                Err(KubernetesError::Call(error)) if error.refused() => {
+                Err(KubernetesError::Call(error)) if error.is_refusal() => {
                     self.record_refusal(cluster, member, &pod, &error);
                     Ok(())
                 }

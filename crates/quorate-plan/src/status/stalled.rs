@@ -145,7 +145,7 @@ fn in_spec(status: &ClusterStatus, world: &World) -> Option<Obstacle> {
         Reason::CertificatesNotReady => LATE_OBJECT,
         Reason::NotApplied | Reason::RolloutStopped => {
             let grace_periods = world.desired.problems.iter().map(|problem| grace_period(problem.kind));
-            grace_periods.min().unwrap_or(PROGRESS_DEADLINE)
+            grace_periods.chain(for_refused_pod(world)).min().unwrap_or(PROGRESS_DEADLINE)
         }
         _ => return None,
     };
@@ -155,6 +155,14 @@ fn in_spec(status: &ClusterStatus, world: &World) -> Option<Obstacle> {
 /// Returns whether the planner refuses the spec's version or placement without trying it.
 fn is_spec_refused(world: &World) -> bool {
     upgrade::refusal(world).is_some() || outgoing::refusal(world).is_some()
+}
+
+/// Returns the grace period for an edit that is rejected because the API server refuses its Pod.
+fn for_refused_pod(world: &World) -> Option<Duration> {
+    if !configuration::is_rejected(world) {
+        return None;
+    }
+    world.pod_refusal.map(grace_period)
 }
 
 /// Returns whether an edit has failed, and no late object or node explains that.

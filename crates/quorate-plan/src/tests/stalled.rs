@@ -223,3 +223,14 @@ fn a_transient_failure_restarts_no_grace_period() {
     assert!(stalled.holds(Stalled));
     assert_eq!(failed_after(61, ProblemKind::NotApplied, 1, &stalled).get(Stalled), stalled.get(Stalled));
 }
+
+#[test]
+fn a_refused_pod_stalls_a_running_cluster_as_soon_as_a_new_one() {
+    for (refusal, seconds) in [(ProblemKind::Invalid, 0), (ProblemKind::Denied, 60)] {
+        let world = without_secret(&[0]).with(|world| world.pod_refusal = Some(refusal));
+        assert_eq!(stalls(&world).unwrap().0, seconds, "{refusal:?}");
+    }
+
+    let accepted_since = cluster(3, 3).with(|world| world.pod_refusal = Some(ProblemKind::Invalid));
+    assert!(stalls(&accepted_since).is_none());
+}

@@ -95,6 +95,8 @@ pub struct World {
     pub plaintext_volumes: BTreeSet<MemberName>,
     /// Whether the client Service could not be created, or its name is taken by another Service.
     pub lacks_service: bool,
+    /// How the API server has last refused a Pod with the spec's template in a trial.
+    pub pod_refusal: Option<ProblemKind>,
     /// The cluster that will replace this cluster. `None` unless a restore or recovery was requested.
     pub successor: Option<Successor>,
     /// The state of the backups, or `None` if the platform does not know it yet.

@@ -203,6 +203,7 @@ impl Model {
         let mut world = World {
             orphaned_volumes: self.volumes.iter().map(|volume| volume.name.clone()).collect(),
             lacks_service: false,
+            pod_refusal: None,
             plaintext_volumes: self.plaintext_volumes(),
             successor: None,
             source_members: Vec::new(),

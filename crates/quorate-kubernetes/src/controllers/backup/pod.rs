@@ -172,7 +172,7 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
             Ok(pod_stage(progress(&pod)))
         }
         // For example, a ResourceQuota is exhausted or requires limits.
-        Err(error) if error.refused() => Ok(Stage::Waiting(format!(
+        Err(error) if error.is_refusal() => Ok(Stage::Waiting(format!(
             "{error}; to change the Pod, set spec.backup.podTemplate of the EtcdCluster for scheduled backups, or \
              spec.podTemplate of the EtcdBackup"
         ))),

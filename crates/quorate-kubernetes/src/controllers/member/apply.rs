@@ -81,7 +81,7 @@ fn is_late(pod: &PodView) -> bool {
 fn prevents_issuance(error: &KubernetesError) -> bool {
     match error {
         KubernetesError::Leaf(_) => true,
-        KubernetesError::Call(error) => !error.passes(),
+        KubernetesError::Call(error) => !error.is_transient(),
         _ => false,
     }
 }

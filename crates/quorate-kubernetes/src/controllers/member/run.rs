@@ -57,8 +57,8 @@ fn publish_result(shared: &Shared, key: Key, generation: Option<i64>, result: &R
     let mut errors = shared.creation_errors.lock();
     match result {
         Ok(_) => _ = errors.remove(&key),
-        // A transient error says nothing about an earlier refusal.
-        Err(KubernetesError::Call(error)) if error.passes() && errors.contains_key(&key) => {}
+        // Any other error says nothing about an earlier refusal.
+        Err(KubernetesError::Call(error)) if !error.is_refusal() && errors.contains_key(&key) => {}
         Err(error) => {
             let message = error.to_string();
             errors.insert(key, CreationError { generation, kind: error.problem_kind(), message });

@@ -20,7 +20,7 @@ use quorate_plan::{
 
 use crate::{
     cache::{store::Key, users::UserView},
-    certificates::{UserInputs, UserSecretState, UserSource},
+    certificates::{UserError, UserInputs, UserSecretState, UserSource},
     controllers::reconcile::Requeue,
     error::CallError,
     events::{EventDraft, EventSender, Kind},
@@ -40,7 +40,7 @@ struct SecretCheck {
     at: Instant,
     /// The resource's generation, [`UserSource::mark`] and the other inputs.
     inputs: (Option<i64>, String, UserInputs),
-    result: Result<UserSecretState, String>,
+    result: Result<UserSecretState, UserError>,
 }
 
 impl SecretCheck {
@@ -162,7 +162,7 @@ impl Round {
         if let Some(source) = &spec.password {
             let admin = certificates.password().await.ok().flatten().ok_or(None)?;
             let own = shared.secrets.own_password(user, source).await;
-            let own = own.map_err(|error| Some(("NoPassword", error)))?;
+            let own = own.map_err(|error| unready("NoPassword", error, user))?;
             if own.as_ref().is_some_and(Password::is_too_long) {
                 let reason = format!(
                     "the password is longer than the {MAX_PASSWORD_BYTES} bytes that etcd accepts; an existing user \
@@ -202,7 +202,7 @@ impl Round {
 
         let result = checked.result.clone();
         self.checked.insert(user.identity.uid.clone(), checked);
-        let expires = match result.map_err(|error| Some(("NoSecret", error)))? {
+        let expires = match result.map_err(|error| unready("NoSecret", error, user))? {
             UserSecretState::Issued(expires) if user_inputs.may_create => expires,
             _ if mode == Some(true) => {
                 return Err(Some((UPDATING, "authentication is being enabled".into())));
@@ -211,6 +211,17 @@ impl Round {
         };
         check_access(shared, user, cluster)?;
         Ok((expires, store.enabled))
+    }
+}
+
+/// A failed request leaves a user ready if the status describes its spec, and its certificate has not expired.
+fn unready(reason: &'static str, error: UserError, user: &UserView) -> Unready {
+    let expires = user.status.expires.as_ref().and_then(|text| text.parse::<Timestamp>().ok());
+    let has_expired = expires.is_some_and(|expires| expires <= Timestamp::now());
+
+    match error {
+        UserError::Unknown(_) if user.is_ready() && !has_expired => None,
+        UserError::Unknown(message) | UserError::Lasting(message) => Some((reason, message)),
     }
 }
 
@@ -252,7 +263,7 @@ fn in_etcd(
     match store.state(&user.name(), desired) {
         UserState::Ready => Ok(store),
         // A restore, a new password or a manual change has undone what the status reports.
-        UserState::Pending if user.is_observed() && user.status.conditions.iter().any(Condition::is_true) => {
+        UserState::Pending if user.is_ready() => {
             Err(Some((UPDATING, "the user in etcd differs from the spec, and is being updated".into())))
         }
         // The condition's stale observedGeneration already shows this, and an extra status update for each of
@@ -359,6 +370,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_failed_request_does_not_make_a_ready_user_unready() {
+        let metadata = json!({ "name": "app", "namespace": "prod", "generation": 4 });
+        let user = json!({ "metadata": metadata, "spec": { "cluster": "demo", "access": [] } });
+        let new = UserView::new(serde_json::from_value(user).unwrap());
+        let ready_until =
+            |expires| UserView { status: status(&new, Ok((Some(expires), true))).unwrap(), ..new.clone() };
+        let ready = ready_until("2999-01-01T00:00:00Z".parse().unwrap());
+        let expired = ready_until(Timestamp::UNIX_EPOCH);
+
+        let failed = || UserError::Unknown("500".into());
+        assert_eq!(unready("NoSecret", failed(), &ready), None);
+        assert!(unready("NoSecret", failed(), &new).is_some());
+        assert!(unready("NoSecret", failed(), &expired).is_some());
+        assert!(unready("NoSecret", UserError::Lasting("403".into()), &ready).is_some());
+    }
 
     #[test]
     fn the_status_names_its_generation_and_each_new_reason_is_an_event() {

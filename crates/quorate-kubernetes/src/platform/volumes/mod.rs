@@ -51,20 +51,24 @@ pub(crate) struct VolumeLocation {
 pub(super) struct LookupCache<T>(Mutex<BTreeMap<String, (Instant, T)>>);
 
 impl<T: Clone> LookupCache<T> {
-    /// Returns the cached result, or awaits the lookup if that has expired. Errors are not cached.
+    /// Returns the cached result, or awaits the lookup if that has expired. If the lookup fails, the last result
+    /// stands.
     pub(super) async fn get(
         &self,
         name: &str,
         lookup: impl Future<Output = Result<T, String>>,
     ) -> Result<T, String> {
         let cached = self.0.lock().get(name).cloned();
-        if let Some((at, response)) = cached
+        if let Some((at, response)) = &cached
             && at.elapsed() < CACHE_TTL
         {
-            return Ok(response);
+            return Ok(response.clone());
         }
 
-        let response = lookup.await?;
+        let response = match lookup.await {
+            Ok(response) => response,
+            Err(error) => return cached.map(|(_, last)| last).ok_or(error),
+        };
 
         let mut cache = self.0.lock();
         cache.retain(|_, (at, _)| at.elapsed() < CACHE_TTL);
@@ -161,8 +165,8 @@ pub(super) async fn is_local(writer: &ApiWriter, pvc: &PvcView) -> Result<bool, 
 
     match writer.volume(name).await {
         Ok(volume) => Ok(volume.is_some_and(|volume| !nodes::node_labels(&volume).is_empty())),
-        Err(error) if error.passes() => Err(error),
-        Err(_) => Ok(false),
+        Err(error) if error.is_forbidden() => Ok(false),
+        Err(error) => Err(error),
     }
 }
 

@@ -1,5 +1,7 @@
 //! Errors of the Kubernetes platform. They are defined in one module to keep their wording consistent.
 
+mod answer;
+
 use std::fmt;
 
 use kube::{Resource, core::Status};
@@ -8,6 +10,8 @@ use quorate_etcd::{IdentityError, http::HttpError};
 use quorate_join::JoinError;
 use quorate_pki::PkiError;
 use quorate_plan::{MemberName, ProblemKind, Side, transport::CaId};
+
+use self::answer::Answer;
 
 /// An error from an operation on the Kubernetes platform.
 #[derive(Debug, thiserror::Error)]
@@ -170,13 +174,13 @@ impl CallError {
         }
     }
 
-    /// An admission webhook denies a request with 400, unless it chooses another code.
-    fn problem_kind(&self) -> ProblemKind {
-        match self.status().map(|status| status.code) {
-            Some(422) => ProblemKind::Invalid,
-            Some(400 | 403 | 413) => ProblemKind::Denied,
-            _ => ProblemKind::NotApplied,
-        }
+    fn answer(&self) -> Answer {
+        Answer::new(self.status())
+    }
+
+    /// Returns what the error proves about the spec.
+    pub(crate) fn problem_kind(&self) -> ProblemKind {
+        self.answer().problem_kind()
     }
 
     /// Returns whether the object does not exist.
@@ -196,7 +200,7 @@ impl CallError {
 
     /// Returns whether the request is not permitted.
     pub(crate) fn is_forbidden(&self) -> bool {
-        self.status().is_some_and(|status| status.code == 403)
+        self.answer() == Answer::Forbidden
     }
 
     /// Returns whether the request was rejected because the namespace is terminating.
@@ -238,16 +242,14 @@ impl CallError {
         has_invalid_request || is_out_of_range
     }
 
-    /// Returns whether the API server rejected the request itself (a 4xx status other than 409 and 429).
-    pub fn refused(&self) -> bool {
-        self.status()
-            .is_some_and(|Status { code, .. }| matches!(code, 400..500) && ![409, 429].contains(code))
+    /// Returns whether the API server rejected the request itself. Any other error proves nothing.
+    pub(crate) fn is_refusal(&self) -> bool {
+        self.answer().is_refusal()
     }
 
-    /// Returns whether the error is transient: a conflict, or an API server that is unreachable or
-    /// overloaded.
-    pub fn passes(&self) -> bool {
-        self.status().is_none_or(|status| [409, 429, 503, 504].contains(&status.code))
+    /// Returns whether the next attempt is likely to succeed.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.answer().is_transient()
     }
 }
 
