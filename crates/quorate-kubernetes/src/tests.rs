@@ -1,5 +1,6 @@
 //! Tests of races and failures that need the operator and a mock API server together.
 
+mod answers;
 mod fleet;
 mod passes;
 mod spec;

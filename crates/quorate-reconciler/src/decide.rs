@@ -6,7 +6,7 @@ use quorate_plan::{
     backlog::Backlog, status::OptionalPart,
 };
 
-use super::{Platform, Reconciler, maintenance::Maintenance, observe_world, trials::Trials};
+use super::{Observed, Platform, Reconciler, maintenance::Maintenance, observe_world, trials::Trials};
 
 /// The observed state, with the metadata that the planner does not need.
 pub(super) struct Observation {
@@ -20,6 +20,20 @@ pub(super) struct Observation {
     trusts_kubelet: bool,
 }
 
+/// The result of [`Platform::ensure`].
+#[derive(Default)]
+struct Ensured {
+    /// The generation of the spec before that stage began, if the platform knows it.
+    generation: Option<i64>,
+    unapplied: Vec<SpecProblem>,
+}
+
+impl Ensured {
+    fn is_outdated(&self, observed: &Observed) -> bool {
+        self.generation.is_some() && self.generation != observed.generation
+    }
+}
+
 /// A decision, with the observation and the time that it is based on.
 type Decided = (Observation, Timestamp, RuleDecision);
 
@@ -31,7 +45,7 @@ impl<P: Platform> Reconciler<P> {
     pub async fn observe(&mut self) -> Result<(World, Option<i64>), P::Error> {
         self.trials.expire();
         self.platform.reuse_reads(false).await;
-        let (Observation { world, generation, .. }, ..) = self.decide(&[]).await?;
+        let (Observation { world, generation, .. }, ..) = self.decide(&mut Ensured::default()).await?;
         Ok((world, generation))
     }
 
@@ -42,9 +56,9 @@ impl<P: Platform> Reconciler<P> {
     pub(super) async fn ensure_and_decide(&mut self) -> Result<Decided, P::Error> {
         self.trials.expire();
         let reuses_reads = self.platform.reuse_reads(self.settled).await;
-        let mut unapplied = self.platform.ensure().await?;
+        let mut ensured = self.ensure_generation().await?;
 
-        if let Some((observation, now, ruling)) = self.try_to_decide(self.settled, &unapplied).await? {
+        if let Some((observation, now, ruling)) = self.try_to_decide(self.settled, &mut ensured).await? {
             let is_fresh = !observation.trusts_kubelet && !reuses_reads;
             if ruling.decision == Decision::Settled || is_fresh {
                 return Ok((observation, now, ruling));
@@ -53,14 +67,39 @@ impl<P: Platform> Reconciler<P> {
 
         if reuses_reads {
             self.platform.reuse_reads(false).await;
-            unapplied = self.platform.ensure().await?;
+            ensured = self.ensure_generation().await?;
         }
-        self.decide(&unapplied).await
+        self.decide(&mut ensured).await
     }
 
-    async fn decide(&mut self, unapplied: &[SpecProblem]) -> Result<Decided, P::Error> {
+    async fn ensure_generation(&self) -> Result<Ensured, P::Error> {
+        let generation = self.platform.generation();
+        Ok(Ensured { generation, unapplied: self.platform.ensure().await? })
+    }
+
+    /// Observes the platform, and adds the problems of the same generation of the spec.
+    async fn observe_ensured(&self, ensured: &mut Ensured) -> Result<Observed, P::Error> {
+        let mut observed = self.platform.observe().await?;
+
+        // This happens only once, so that a stream of edits cannot hold up a repair.
+        if ensured.is_outdated(&observed) {
+            self.platform.reuse_reads(false).await;
+            *ensured = Box::pin(self.ensure_generation()).await?;
+            observed = Box::pin(self.platform.observe()).await?;
+        }
+
+        if ensured.is_outdated(&observed) {
+            let message = "the spec has changed again while it was being applied";
+            observed.desired.report(ProblemKind::NotApplied, [message.to_owned()]);
+        } else {
+            observed.desired.problems.extend_from_slice(&ensured.unapplied);
+        }
+        Ok(observed)
+    }
+
+    async fn decide(&mut self, ensured: &mut Ensured) -> Result<Decided, P::Error> {
         loop {
-            if let Some(decided) = self.try_to_decide(false, unapplied).await? {
+            if let Some(decided) = self.try_to_decide(false, ensured).await? {
                 return Ok(decided);
             }
         }
@@ -70,9 +109,9 @@ impl<P: Platform> Reconciler<P> {
     async fn try_to_decide(
         &mut self,
         trust_kubelet: bool,
-        unapplied: &[SpecProblem],
+        ensured: &mut Ensured,
     ) -> Result<Option<Decided>, P::Error> {
-        let mut observation = self.observe_with(trust_kubelet, unapplied).await?;
+        let mut observation = self.observe_with(trust_kubelet, ensured).await?;
 
         let recorded = observation.world.configurations.clone();
         let decided = Box::pin(self.trials.decide(&mut observation.world, &self.platform)).await;
@@ -88,10 +127,9 @@ impl<P: Platform> Reconciler<P> {
     async fn observe_with(
         &mut self,
         trust_kubelet: bool,
-        unapplied: &[SpecProblem],
+        ensured: &mut Ensured,
     ) -> Result<Observation, P::Error> {
-        let mut observed = self.platform.observe().await?;
-        observed.desired.problems.extend_from_slice(unapplied);
+        let mut observed = self.observe_ensured(ensured).await?;
         self.configurations.complete(&mut observed.configurations);
 
         // An edit is likely to need a step, for which the cluster would be observed again.
