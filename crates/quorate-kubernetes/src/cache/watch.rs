@@ -32,6 +32,10 @@ const PAGE_SIZE: u32 = 50;
 /// that has been quiet for five seconds longer, so this limits how long a dead connection goes unnoticed.
 const WATCH_SECONDS: u32 = 30;
 
+/// The log message for a watch without permission.
+const FORBIDDEN: &str = "the operator may not watch these objects, which blocks their reconciliation; a recreated namespace \
+                         has lost the operator's Role, which `helm upgrade --reset-then-reuse-values` creates again";
+
 /// The caches of the watched objects.
 #[derive(Debug, Default)]
 pub(crate) struct Stores {
@@ -252,6 +256,7 @@ pub(crate) async fn follow<K, V: View + Clone>(
                 affected.extend(removed);
 
                 has_listed = true;
+                last_error.settle();
                 notify(Change::Listed(affected));
             }
             Ok(watcher::Event::Apply(object)) => {
@@ -264,6 +269,11 @@ pub(crate) async fn follow<K, V: View + Clone>(
                 store.deleted(view.identity());
                 notify(Change::Deleted(view));
             }
+            Err(error) if is_forbidden(&error) => {
+                if last_error.is_new(FORBIDDEN) {
+                    warn!(%kind, namespace, "{FORBIDDEN}");
+                }
+            }
             Err(error) => {
                 // After the initial list, interrupted watches are routine.
                 let is_blocking = !has_listed || is_parse_error(&error);
@@ -275,6 +285,18 @@ pub(crate) async fn follow<K, V: View + Clone>(
             }
         }
     }
+}
+
+fn is_forbidden(error: &watcher::Error) -> bool {
+    use watcher::Error::{InitialListFailed, WatchFailed, WatchStartFailed};
+
+    let (InitialListFailed(kube::Error::Api(status))
+    | WatchStartFailed(kube::Error::Api(status))
+    | WatchFailed(kube::Error::Api(status))) = error
+    else {
+        return false;
+    };
+    status.code == 403
 }
 
 fn is_parse_error(error: &watcher::Error) -> bool {

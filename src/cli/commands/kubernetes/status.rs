@@ -43,7 +43,8 @@ pub(super) fn current_status(cluster: &Cluster) -> Result<&ClusterStatus, Comman
         let name = cluster.name_any();
         return Err(CommandError::failed(format!(
             "EtcdCluster {name} in namespace {namespace} has no status yet; check that the operator is running with \
-             `kubectl -n quorate-system get pods`"
+             `kubectl -n quorate-system get pods`. With watchNamespaces, the operator's chart must list this \
+             namespace, and needs `helm upgrade --reset-then-reuse-values` after the namespace was recreated"
         )));
     };
 
