@@ -43,8 +43,8 @@ metrics:
     # -- Relabeling rules for the scraped series.
     metricRelabelings: []
 
-# -- Labels for the chart's objects. For member Pods, use `spec.podTemplate`. The label
+# -- Labels for the chart's objects. For the others, use `spec.commonMetadata`. The label
 # `quorate.dev/protected: "true"` protects the cluster and its release.
 commonLabels: {}
-# -- Annotations for the chart's objects. For member Pods, use `spec.podTemplate`.
+# -- Annotations for the chart's objects. For the others, use `spec.commonMetadata`.
 commonAnnotations: {}

@@ -95,9 +95,9 @@ resources:
   requests: {cpu: 50m, memory: 64Mi}
   limits: {memory: 128Mi}
 
-# -- Labels for all objects except the CRDs and the test Pod.
+# -- Labels for all objects of the release, and for the operator's Lease.
 commonLabels: {}
-# -- Annotations for all objects except the CRDs and the test Pod.
+# -- Annotations for all objects of the release, and for the operator's Lease.
 commonAnnotations: {}
 # -- Labels for the operator's Pods.
 podLabels: {}

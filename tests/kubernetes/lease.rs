@@ -217,7 +217,7 @@ async fn events_of_an_object(namespace: &str) {
         action: "Degraded".into(),
     };
     for note in ["one is down", "another is down", "one is down", "one is down"] {
-        queue.send(&object.object_ref(&()), draft(note));
+        queue.send(&object.object_ref(&()), None, draft(note));
     }
     drop(queue);
     sending.await.unwrap();

@@ -78,20 +78,21 @@ app.kubernetes.io/name: {{ include "quorate.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
-{{- define "quorate.labels" -}}
-{{ include "quorate.selectorLabels" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
-{{- with .Values.commonLabels }}
+{{- /* The labels from the values, without the chart's own. Takes a dict with `root`, and optional additional `labels`. */ -}}
+{{- define "quorate.addedLabels" -}}
+{{- $labels := merge (dict) (.labels | default dict) (.root.Values.commonLabels | default dict) -}}
+{{- with omit $labels "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/version" -}}
 {{ toYaml . }}
-{{- end }}
+{{- end -}}
 {{- end }}
 
 {{- /* An object's labels and annotations. Takes a dict with `root`, and optional additional `labels` and `annotations`. */ -}}
 {{- define "quorate.marks" -}}
 labels:
-  {{- include "quorate.labels" .root | nindent 2 }}
-  {{- with .labels }}
-  {{- toYaml . | nindent 2 }}
+  {{- include "quorate.selectorLabels" .root | nindent 2 }}
+  app.kubernetes.io/version: {{ .root.Chart.AppVersion | quote }}
+  {{- with include "quorate.addedLabels" . }}
+  {{- . | nindent 2 }}
   {{- end }}
 {{- with merge (dict) (.annotations | default dict) (.root.Values.commonAnnotations | default dict) }}
 annotations:

@@ -3,9 +3,16 @@ The CRDs are templates, because Helm never upgrades the CRDs in a chart's crds/ 
 because deleting a CRD deletes every object of its kind.
 */ -}}
 {{- if .Values.crds.install }}
-{{- $mark := "metadata:" }}
+{{- $annotations := merge (dict) (.Values.commonAnnotations | default dict) }}
 {{- if .Values.crds.keep }}
-{{- $mark = "metadata:\n  annotations:\n    helm.sh/resource-policy: keep" }}
+{{- $_ := set $annotations "helm.sh/resource-policy" "keep" }}
+{{- end }}
+{{- $mark := "metadata:" }}
+{{- with include "quorate.addedLabels" (dict "root" .) }}
+{{- $mark = printf "%s\n  labels:%s" $mark (nindent 4 .) }}
+{{- end }}
+{{- with $annotations }}
+{{- $mark = printf "%s\n  annotations:%s" $mark (toYaml . | nindent 4) }}
 {{- end }}
 {{- $files := .Files.Glob "files/crds/quorate.dev_*.yaml" }}
 {{- if not $files }}
@@ -13,6 +20,6 @@ because deleting a CRD deletes every object of its kind.
 {{- end }}
 {{- range $path, $_ := $files }}
 ---
-{{ regexReplaceAll "(?m)^metadata:$" ($.Files.Get $path) $mark }}
+{{ regexReplaceAllLiteral "(?m)^metadata:$" ($.Files.Get $path) $mark }}
 {{- end }}
 {{- end }}

@@ -84,6 +84,10 @@ spec:
           value: {{ include "quorate.image" . }}
         - name: QUORATE_LEASE_NAME
           value: {{ include "quorate.leaseName" . }}
+        {{- if or .Values.commonLabels .Values.commonAnnotations }}
+        - name: QUORATE_LEASE_METADATA
+          value: {{ include "quorate.marks" (dict "root" .) | fromYaml | toJson | replace "$" "$$" | quote }}
+        {{- end }}
         {{- with .Values.watchNamespaces }}
         - name: QUORATE_NAMESPACES
           value: {{ join "," . }}

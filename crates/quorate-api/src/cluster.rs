@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     backup::{BackupPolicy, BackupSource},
+    common_metadata::CommonMetadata,
     join::{self, JoinSpec},
     maintenance::MaintenanceSpec,
     option_rules,
@@ -158,6 +159,12 @@ pub struct EtcdClusterSpec {
     /// Customizes the cluster's Services. Changing this field does not restart members. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub services: Option<Services>,
+
+    /// Labels and annotations for every object that Quorate creates for the cluster, including its Pods, PVCs,
+    /// Services, Secrets and backups. An entry in a template, such as podTemplate, takes precedence. Changing this
+    /// field does not restart members. Kubernetes only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub common_metadata: Option<CommonMetadata>,
 
     /// Controls what happens to the members' PVCs, and to the Secrets with the CAs and the administrator's
     /// credentials, when the EtcdCluster is deleted. Retain keeps them, and Delete deletes them, including the

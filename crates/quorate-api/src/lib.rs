@@ -20,6 +20,7 @@ mod backup;
 mod backup_rules;
 mod certificates;
 mod cluster;
+mod common_metadata;
 pub mod crds;
 mod extra_backups;
 mod join;
@@ -43,6 +44,7 @@ pub use backup::{
 };
 pub use certificates::{CaBundle, CertificateOptions};
 pub use cluster::{Bootstrap, EtcdCluster, EtcdClusterSpec, Services};
+pub use common_metadata::CommonMetadata;
 pub use extra_backups::ExtraBackupsSpec;
 pub use join::{JoinSecret, JoinSpec, is_client_url};
 pub(crate) use maintenance::MaintenanceSpec;

@@ -10,7 +10,7 @@ use quorate_plan::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{rules, scalars, user_rules};
+use super::{common_metadata, rules, scalars, user_rules};
 
 /// Configuration of etcd authentication.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,7 +82,7 @@ pub struct EtcdUserSpec {
     /// common name, and grants no access without the password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<UserPassword>,
-    /// Name and keys of the Secret with the user's credentials.
+    /// Name, keys and metadata of the Secret with the user's credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<UserSecret>,
 }
@@ -126,6 +126,29 @@ pub struct UserSecret {
     #[schemars(extend("nullable" = true, "maxProperties" = user_rules::FILES.len()), transform = user_rules::bound_key_names)]
     #[x_kube(validation = user_rules::known_keys(), validation = user_rules::distinct_keys())]
     pub keys: BTreeMap<String, String>,
+    /// Labels to add to the Secret. They take precedence over the cluster's spec.commonMetadata. Kubernetes only.
+    #[serde(
+        default,
+        deserialize_with = "scalars::null_is_default",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
+    #[schemars(transform = common_metadata::bound_entries)]
+    #[x_kube(
+        validation = common_metadata::key_format(),
+        validation = common_metadata::no_own_key(),
+        validation = common_metadata::value_format()
+    )]
+    pub labels: BTreeMap<String, String>,
+    /// Annotations to add to the Secret, for example for a tool that copies it to other namespaces. They take
+    /// precedence over the cluster's spec.commonMetadata. Kubernetes only.
+    #[serde(
+        default,
+        deserialize_with = "scalars::null_is_default",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
+    #[schemars(transform = common_metadata::bound_entries)]
+    #[x_kube(validation = common_metadata::key_format(), validation = common_metadata::no_own_key())]
+    pub annotations: BTreeMap<String, String>,
 }
 
 /// A permission on a key prefix or a key range. Set either prefix, or both from and to.

@@ -15,6 +15,8 @@ pub const MEMBER: &str = "quorate.dev/member";
 pub const CLUSTER_UID: &str = "quorate.dev/cluster-uid";
 /// Annotation on a Pod, PVC, Service or PodDisruptionBudget: a hash of the inputs that it was rendered from.
 pub const FINGERPRINT: &str = "quorate.dev/fingerprint";
+/// Annotation on any object: which of its labels and annotations are from `spec.commonMetadata`, as JSON. Absent if none is.
+pub(crate) const COMMON_METADATA: &str = "quorate.dev/common-metadata";
 /// Annotation on a Pod: the parts of the Pod template that can be updated in place, as JSON. Absent if there
 /// are none.
 pub(crate) const CHANGED_IN_PLACE: &str = "quorate.dev/changed-in-place";

@@ -8,9 +8,12 @@ metadata:
   labels:
     app.kubernetes.io/name: {{ include "quorate.name" . }}-test
     app.kubernetes.io/instance: {{ .Release.Name }}
+    {{- with include "quorate.addedLabels" (dict "root" .) }}
+    {{- . | nindent 4 }}
+    {{- end }}
   annotations:
-    helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation
+    {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation" }}
+    {{- merge $hook (.Values.commonAnnotations | default dict) | toYaml | nindent 4 }}
 spec:
   restartPolicy: Never
   serviceAccountName: {{ include "quorate.serviceAccountName" . }}

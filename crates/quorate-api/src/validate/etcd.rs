@@ -162,7 +162,7 @@ fn is_duration(text: &str) -> bool {
     }
 }
 
-fn check_map(
+pub(super) fn check_map(
     field: &str,
     map: &BTreeMap<String, String>,
     refused: impl Fn(&str, &str) -> Option<String>,

@@ -1,6 +1,7 @@
 //! Validates an EtcdCluster without an API server. Accepts and rejects the same specs as the CRD's CEL rules.
 
 mod backup;
+mod common_metadata;
 mod etcd;
 mod pods;
 mod storage;
@@ -149,6 +150,9 @@ fn check_sections(spec: &EtcdClusterSpec, problems: &mut Problems) {
     }
     if let Some(policy) = &spec.backup {
         backup::check_policy(policy, problems);
+    }
+    if let Some(metadata) = &spec.common_metadata {
+        common_metadata::check(metadata, problems);
     }
 
     problems.one_of("spec.drainPolicy", spec.drain_policy.as_deref(), &rules::DRAIN_POLICIES, "drain policy");

@@ -1,7 +1,7 @@
 //! An EtcdCluster as the commands read it.
 
 use kube::core::Object;
-use quorate_api::BackupPolicy;
+use quorate_api::{BackupPolicy, CommonMetadata};
 use quorate_plan::status::ClusterStatus;
 use serde_json::Value;
 
@@ -11,6 +11,12 @@ pub type Cluster = Object<Value, ClusterStatus>;
 /// Returns the cluster's `spec.backup`, if it is present and valid.
 pub fn backup_policy(cluster: &Cluster) -> Option<BackupPolicy> {
     serde_json::from_value(cluster.spec.get("backup")?.clone()).ok()
+}
+
+/// Returns the cluster's `spec.commonMetadata`.
+pub(super) fn desired_metadata(cluster: &Cluster) -> CommonMetadata {
+    let field = cluster.spec.get("commonMetadata").cloned().unwrap_or_default();
+    serde_json::from_value(field).unwrap_or_default()
 }
 
 /// Returns whether the cluster's data is in emptyDir volumes.

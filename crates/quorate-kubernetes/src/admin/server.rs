@@ -18,12 +18,14 @@ use quorate_plan::join::JoinRequest;
 use serde_json::{Value, json};
 
 use super::{
-    cluster::Cluster,
+    cluster::{Cluster, desired_metadata},
     error::{AdminError, call_error},
 };
 use crate::{
-    api_server::writes::ApiWriter, certificates::SecretView, labels, render::RestoreRequest,
-    render::SecretData,
+    api_server::writes::ApiWriter,
+    certificates::SecretView,
+    labels,
+    render::{RestoreRequest, SecretData, common_metadata},
 };
 
 /// How many lines [`Server::log_tail`] requests.
@@ -280,12 +282,14 @@ impl Server {
         }
     }
 
-    /// Creates an EtcdBackup.
-    pub async fn create_backup(&self, backup: &EtcdBackup) -> Result<(), AdminError> {
+    /// Creates an EtcdBackup with the common metadata of its cluster.
+    pub async fn create_backup(&self, cluster: &Cluster, mut backup: EtcdBackup) -> Result<(), AdminError> {
+        common_metadata::add(&mut backup.metadata, &desired_metadata(cluster));
+
         let description =
             format!("cannot create EtcdBackup {} in namespace {}", backup.name_any(), self.namespace);
         self.api()
-            .create(&PostParams::default(), backup)
+            .create(&PostParams::default(), &backup)
             .await
             .map(drop)
             .map_err(self.failed(&description))

@@ -48,6 +48,8 @@ pub(crate) struct PodView {
     pub fingerprint: Option<String>,
     /// The value of the [`labels::CHANGED_IN_PLACE`] annotation.
     pub in_place: Option<String>,
+    /// The value of [`labels::COMMON_METADATA`].
+    pub common_metadata: Option<String>,
     /// The kubelet's reason and message if an in-place resize of CPU or memory is pending.
     pub unresized: Option<(String, String)>,
     /// The Pod's `Ready` condition.
@@ -141,6 +143,7 @@ impl PodView {
             created: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),
             fingerprint: annotation(labels::FINGERPRINT),
             in_place: annotation(labels::CHANGED_IN_PLACE),
+            common_metadata: annotation(labels::COMMON_METADATA),
             unschedulable: unschedulable.map(|condition| condition.message.clone()),
             unresized: unresized.map(|condition| (condition.reason.clone(), condition.message.clone())),
             ready: ready.unwrap_or_default(),
@@ -238,6 +241,8 @@ pub(crate) struct PvcView {
     pub goes_with_cluster: bool,
     /// A hash of the labels and annotations that the PVC got from the spec.
     pub fingerprint: Option<String>,
+    /// The value of [`labels::COMMON_METADATA`].
+    pub common_metadata: Option<String>,
 }
 
 /// Parses the annotation [`labels::TRANSPORT`]. Only a member with TLS gets it, so a damaged one still means TLS.
@@ -280,6 +285,7 @@ impl PvcView {
                 .unwrap_or_default(),
             version: annotation(labels::VERSION),
             fingerprint: annotation(labels::FINGERPRINT),
+            common_metadata: annotation(labels::COMMON_METADATA),
             requested_by_operator: owns_requested_size(&pvc.metadata),
             phase: pvc.status.phase,
             volume: pvc.spec.volume_name,

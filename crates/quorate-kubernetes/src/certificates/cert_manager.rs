@@ -17,7 +17,7 @@ use super::{ClusterCertificates, secrets::MAX_AGE};
 use crate::{
     error::KubernetesError,
     labels,
-    render::{self, Certificate},
+    render::{self, Certificate, common_metadata},
 };
 
 /// How long Certificates are not checked again once they match the spec and their Secrets exist.
@@ -105,7 +105,16 @@ async fn ensure_certificate(
         return Err(KubernetesError::Foreign { kind: "Certificate", name: desired.name_any() });
     }
 
-    let is_current = existing.spec == desired.spec;
+    let stored = common_metadata::stored_record(existing.meta());
+    if let Some(patch) = common_metadata::patch(stored, &desired.spec.secret_template, &ObjectMeta::default())
+    {
+        writer.patch_certificate_metadata(&existing, &patch).await?;
+    }
+
+    // The template of an existing Certificate is not read.
+    let mut current = existing.spec.clone();
+    current.secret_template.clone_from(&desired.spec.secret_template);
+    let is_current = current == desired.spec;
     if !is_current || owner(existing.meta()).is_none() {
         writer.update_certificate(&existing, desired).await?;
         return Ok(false);

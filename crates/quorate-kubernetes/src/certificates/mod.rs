@@ -376,8 +376,13 @@ mod tests {
             ("created by a user", None, None, false),
         ] {
             let (cluster_uid, owner) = (label.map(str::to_owned), owner.map(str::to_owned));
-            let secret =
-                SecretView { identity: Identity::default(), cluster_uid, owner, held: SecretData::default() };
+            let secret = SecretView {
+                identity: Identity::default(),
+                cluster_uid,
+                owner,
+                common_metadata: None,
+                held: SecretData::default(),
+            };
             assert_eq!(is_owned(&secret, "c"), expected, "{case}");
         }
     }

@@ -8,9 +8,9 @@ use std::{
 };
 
 use k8s_openapi::{api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::OwnerReference};
-use kube::ResourceExt;
+use kube::{ResourceExt, core::ObjectMeta};
 use parking_lot::Mutex;
-use quorate_api::EtcdCluster;
+use quorate_api::{CommonMetadata, EtcdCluster};
 use quorate_pki::Entries;
 
 use super::is_owned;
@@ -19,7 +19,7 @@ use crate::{
     cache::store::{Identity, Key},
     error::CallError,
     labels,
-    render::SecretData,
+    render::{SecretData, common_metadata},
 };
 
 /// How long a Secret is cached: for a reconcile pass, and for the members that are reconciled after it. An idle cluster thus
@@ -37,6 +37,8 @@ pub(crate) struct SecretView {
     pub cluster_uid: Option<String>,
     /// The UID of the Secret's first owner.
     pub owner: Option<String>,
+    /// The value of [`labels::COMMON_METADATA`].
+    pub common_metadata: Option<String>,
     /// The entries that are valid UTF-8.
     pub held: SecretData,
 }
@@ -62,6 +64,7 @@ impl SecretView {
             owner: owner.map(|owner| owner.uid.clone()),
             identity: Identity::from_metadata(&secret.metadata),
             cluster_uid: labels.and_then(|labels| labels.get(labels::CLUSTER_UID)).cloned(),
+            common_metadata: common_metadata::stored_record(&secret.metadata).map(str::to_owned),
             held: data
                 .filter_map(|(name, bytes)| Some((name, String::from_utf8(bytes.0).ok()?)))
                 .collect(),
@@ -140,6 +143,21 @@ impl Secrets {
     pub(crate) async fn change(&self, secret: &Identity, entries: &Entries) -> Result<(), CallError> {
         let result = self.writer.change_secret(secret, entries).await;
         self.cache_write(secret.key(), result)
+    }
+
+    /// Gives a Secret these labels and annotations in place of those that it was given before.
+    pub(crate) async fn set_common_metadata(
+        &self,
+        secret: &SecretView,
+        common: &CommonMetadata,
+    ) -> Result<(), CallError> {
+        let stored = secret.common_metadata.as_deref();
+        let Some(patch) = common_metadata::patch(stored, common, &ObjectMeta::default()) else {
+            return Ok(());
+        };
+
+        let result = self.writer.patch_secret_metadata(&secret.identity, &patch).await;
+        self.cache_write(secret.identity.key(), result)
     }
 
     /// Deletes a Secret, unless it was recreated since it was read.

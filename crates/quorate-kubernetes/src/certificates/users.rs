@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
-use kube::ResourceExt;
-use quorate_api::{UserPassword, UserSecret};
+use kube::{ResourceExt, core::ObjectMeta};
+use quorate_api::{CommonMetadata, UserPassword, UserSecret};
 use quorate_member::guard::protocol::{CLIENT_PORT, CLIENT_TLS_PORT};
 use quorate_pki::{
     CaSet, Certificate, Entries, Password, SecretKey, UserCredentials, in_use, stored_certificate,
@@ -14,10 +14,11 @@ use quorate_plan::{Policy, Scheme, Side};
 
 use super::{ClusterCertificates, SecretView, Secrets};
 use crate::{
+    api_server::writes::ApiWriter,
     cache::users::UserView,
     error::CallError,
     labels::{self, velero_restore},
-    render::{self, SecretData},
+    render::{self, SecretData, common_metadata},
 };
 
 /// The maximum age of a cached Secret with a user's password.
@@ -75,6 +76,8 @@ pub(crate) struct UserInputs {
     pub generation: u32,
     /// Whether a missing Secret may be created.
     pub may_create: bool,
+    /// The labels and annotations from the specs of the cluster and the user.
+    pub metadata: CommonMetadata,
 }
 
 /// The state of a user's Secret after an update.
@@ -104,8 +107,8 @@ impl UserSource {
         .concat()
     }
 
-    /// Returns whether Velero restored a Secret that the operator wrote for `user`. A user's Secret has no
-    /// labels of its own, so the proof is that it holds this cluster's credentials for that user.
+    /// Returns whether Velero restored a Secret that the operator wrote for `user`. A user's Secret has none of
+    /// Quorate's labels, so the proof is that it holds this cluster's credentials for that user.
     fn is_restored(&self, secret: &Secret, user: &UserCredentials<'_>) -> bool {
         let data = SecretView::new(secret.clone()).held;
         let entry = |file: &str| data.get(user.name_of(file)).map_or("", String::as_str);
@@ -192,8 +195,15 @@ impl ClusterCertificates<'_> {
         let name = spec.name.clone().unwrap_or_else(|| format!("{}-etcd", owner.name));
         let etcd_user = user.name();
         let user = source.credentials(&etcd_user, spec, inputs);
-        let render_secret =
-            |data| render::user_secret(&owner.namespace, name.clone(), (&owner.name, &owner.uid), data);
+        let render_secret = |data| {
+            render::user_secret(
+                &owner.namespace,
+                name.clone(),
+                (&owner.name, &owner.uid),
+                &inputs.metadata,
+                data,
+            )
+        };
 
         let mut existing = writer.secret(&owner.namespace, &name).await?;
         if let Some(secret) = &existing
@@ -229,17 +239,38 @@ impl ClusterCertificates<'_> {
             .map_err(|error| UserError::Lasting(error.to_string()))?;
         let certificate = desired.get(user.name_of("tls.crt")).and_then(|pem| Certificate::read(pem).ok());
 
-        if let Some(secret) = existing {
-            let entries = changes(&user, &data, desired, is_tls);
-            if !entries.is_empty() {
-                writer.change_secret(&secret.identity, &entries).await?;
+        match existing {
+            Some(secret) => {
+                let entries = changes(&user, &data, desired, is_tls);
+                update(writer, secret, &inputs.metadata, &entries).await?;
             }
-        } else {
-            writer.create_secret(&render_secret(desired)).await?;
+            None => drop(writer.create_secret(&render_secret(desired)).await?),
         }
 
         Ok(UserSecretState::Issued(certificate.map(|certificate| certificate.until)))
     }
+}
+
+/// Writes the metadata first, because a policy may require it. If it is denied, the credentials are still renewed.
+async fn update(
+    writer: &ApiWriter,
+    mut secret: SecretView,
+    metadata: &CommonMetadata,
+    entries: &Entries,
+) -> Result<(), CallError> {
+    let mut result = Ok(());
+    let stored = secret.common_metadata.as_deref();
+    if let Some(patch) = common_metadata::patch(stored, metadata, &ObjectMeta::default()) {
+        match writer.patch_secret_metadata(&secret.identity, &patch).await {
+            Ok(patched) => secret = SecretView::new(patched),
+            Err(error) => result = Err(error),
+        }
+    }
+
+    if !entries.is_empty() {
+        writer.change_secret(&secret.identity, entries).await?;
+    }
+    result
 }
 
 /// Returns the changes that update a user's Secret. Keys that someone else may have added are kept.
@@ -285,7 +316,13 @@ mod tests {
             };
             let app = rendered.credentials("app", &form, &UserInputs::default());
             let data = rendered.authorities.files_of(&app, &[].into(), Timestamp::now(), LIFETIME);
-            let mut secret = render::user_secret("prod", "app-etcd".into(), ("app", "old"), data.unwrap());
+            let mut secret = render::user_secret(
+                "prod",
+                "app-etcd".into(),
+                ("app", "old"),
+                &CommonMetadata::default(),
+                data.unwrap(),
+            );
             let ownerless = |secret: &Secret| {
                 let mut secret = secret.clone();
                 secret.metadata.owner_references = None;

@@ -301,10 +301,14 @@ impl Driver<KubernetesPlatform> for TaskDriver {
             self.task.controller.enqueue_members(&self.task.key);
         }
 
+        let cluster = self.task.controller.shared.cluster(&self.task.key);
         for (reason, note) in std::mem::take(&mut *platform.pending_events.lock()) {
             let draft =
                 EventDraft { kind: Kind::Normal, reason: reason.into(), note, action: "Inherit".into() };
-            self.task.controller.events.send(&self.task.regarding(), draft);
+            self.task
+                .controller
+                .events
+                .send(&self.task.regarding(), cluster.as_deref(), draft);
         }
 
         let before = self.before.take();
@@ -315,8 +319,7 @@ impl Driver<KubernetesPlatform> for TaskDriver {
             }
 
             self.task.metrics.operator().reconciled(NAME, "done");
-            self.recorder
-                .record_pass(before.as_deref(), &pass.status, &pass.decision, &pass.outcomes);
+            self.recorder.record_pass(cluster.as_deref(), before.as_deref(), pass);
         }
 
         ControlFlow::Continue(())

@@ -19,8 +19,9 @@ pub use self::{
     draft::{EventDraft, Kind},
     sender::{Sender, channel},
 };
-use quorate_plan::{Decision, status::ClusterStatus};
-use quorate_reconciler::Outcome;
+use quorate_api::EtcdCluster;
+use quorate_plan::status::ClusterStatus;
+use quorate_reconciler::Pass;
 
 /// Records the Events of one EtcdCluster.
 #[derive(Debug)]
@@ -37,17 +38,15 @@ impl EventRecorder {
         Self { sender, regarding, reported: draft::Reported::default() }
     }
 
-    /// Records the Events for one pass, from the status before and after it, the decision, and the outcomes
-    /// of the steps.
+    /// Records the Events for one pass. `previous` is the status before it.
     pub(crate) fn record_pass(
         &mut self,
+        cluster: Option<&EtcdCluster>,
         previous: Option<&ClusterStatus>,
-        status: &ClusterStatus,
-        decision: &Decision,
-        outcomes: &[Outcome],
+        pass: &Pass,
     ) {
-        for event in self.reported.drafts(previous, status, decision, outcomes) {
-            self.sender.send(&self.regarding, event);
+        for event in self.reported.drafts(previous, &pass.status, &pass.decision, &pass.outcomes) {
+            self.sender.send(&self.regarding, cluster, event);
         }
     }
 }

@@ -17,6 +17,7 @@ use kube::{
     Api, Client,
     api::{Patch, PatchParams, PostParams},
 };
+use quorate_api::{CommonMetadata, EtcdCluster};
 use quorate_telemetry::metrics::Metrics;
 use serde_json::json;
 use tokio::{
@@ -26,6 +27,7 @@ use tokio::{
 use tracing::debug;
 
 use super::draft::EventDraft;
+use crate::render::common_metadata;
 
 /// The queue capacity. The queue fills only during a serious failure, and then the first Events are enough.
 const QUEUE_CAPACITY: usize = 256;
@@ -46,14 +48,16 @@ pub struct EventSender {
 #[derive(Debug)]
 struct QueuedEvent {
     regarding: ObjectReference,
+    metadata: CommonMetadata,
     draft: EventDraft,
     at: Timestamp,
 }
 
 impl EventSender {
-    /// Queues an Event. If the queue is full, the Event is dropped and counted as dropped.
-    pub fn send(&self, regarding: &ObjectReference, draft: EventDraft) {
-        let event = QueuedEvent { regarding: regarding.clone(), draft, at: Timestamp::now() };
+    /// Queues an Event with the common metadata of `cluster`. If the queue is full, the Event is dropped and counted as dropped.
+    pub fn send(&self, regarding: &ObjectReference, cluster: Option<&EtcdCluster>, draft: EventDraft) {
+        let metadata = cluster.map(common_metadata::desired).unwrap_or_default();
+        let event = QueuedEvent { regarding: regarding.clone(), metadata, draft, at: Timestamp::now() };
         if self.queue.try_send(event).is_err() {
             self.metrics.operator().event("dropped");
         }
@@ -137,7 +141,7 @@ impl Sender {
 }
 
 fn render(queued: &QueuedEvent, instance: &str) -> Event {
-    let QueuedEvent { regarding, draft, at } = queued;
+    let QueuedEvent { regarding, metadata, draft, at } = queued;
     let subject = regarding.name.as_deref().unwrap_or("quorate");
     let note_length = draft.note.floor_char_boundary(MAX_NOTE_BYTES);
 
@@ -147,6 +151,8 @@ fn render(queued: &QueuedEvent, instance: &str) -> Event {
         metadata: ObjectMeta {
             name: Some(format!("{subject}.{:x}", at.as_nanosecond())),
             namespace: regarding.namespace.clone(),
+            labels: Some(metadata.labels.clone()),
+            annotations: Some(metadata.annotations.clone()),
             ..ObjectMeta::default()
         },
         note: draft.note.get(..note_length).map(str::to_owned),

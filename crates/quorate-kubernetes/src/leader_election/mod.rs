@@ -27,7 +27,7 @@ use kube::{
     Api, Client,
     api::{Patch, PatchParams, PostParams},
 };
-use serde_json::json;
+use serde_json::{Map, json};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::{debug, info, warn};
 
@@ -38,6 +38,7 @@ pub use self::{
     verdict::{Record, Verdict},
 };
 use crate::labels;
+use quorate_api::CommonMetadata;
 use quorate_telemetry::{
     health::{Health, Unpublished},
     last_error::LastError,
@@ -66,6 +67,8 @@ pub struct Elector {
     namespace: String,
     name: String,
     identity: String,
+    /// The labels and annotations of the Lease.
+    metadata: CommonMetadata,
     metrics: Arc<Metrics>,
     health: Arc<Health>,
     observed: Option<ObservedLease>,
@@ -96,6 +99,7 @@ impl Elector {
             namespace: namespace.to_owned(),
             name: name.to_owned(),
             identity: identity.to_owned(),
+            metadata: CommonMetadata::default(),
             metrics,
             health: Arc::default(),
             observed: None,
@@ -302,7 +306,13 @@ impl Elector {
     }
 
     async fn create(&self, spec: LeaseSpec) -> Result<Lease, CallError> {
-        let metadata = ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() };
+        let CommonMetadata { labels, annotations } = self.metadata.clone();
+        let metadata = ObjectMeta {
+            name: Some(self.name.clone()),
+            labels: Some(labels),
+            annotations: Some(annotations),
+            ..ObjectMeta::default()
+        };
         let lease = Lease { metadata, spec: Some(spec) };
 
         let params = PostParams::default();
@@ -312,7 +322,16 @@ impl Elector {
     /// Patches the Lease, provided that it still has this resourceVersion.
     async fn patch(&self, spec: &LeaseSpec, version: &str) -> Result<Lease, CallError> {
         let outdated = write::outdated(Unpublished::all(&self.health));
-        let metadata = json!({ "resourceVersion": version, "annotations": { labels::OUTDATED: outdated } });
+        let mut annotations: Map<_, _> = self
+            .metadata
+            .annotations
+            .iter()
+            .map(|(key, value)| (key.clone(), json!(value)))
+            .collect();
+        annotations.insert(labels::OUTDATED.to_owned(), json!(outdated));
+
+        let metadata =
+            json!({ "resourceVersion": version, "labels": self.metadata.labels, "annotations": annotations });
         let patch = Patch::Merge(json!({ "metadata": metadata, "spec": spec }));
 
         let params = PatchParams::default();
@@ -378,6 +397,11 @@ impl Elector {
     /// Makes each renewal list the clusters whose status cannot be written, so that the commands do not show it as current.
     pub fn reporting(self, health: Arc<Health>) -> Self {
         Self { health, ..self }
+    }
+
+    /// Adds labels and annotations to the Lease.
+    pub fn with_metadata(self, metadata: CommonMetadata) -> Self {
+        Self { metadata, ..self }
     }
 }
 

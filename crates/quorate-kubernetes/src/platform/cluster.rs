@@ -121,6 +121,11 @@ impl Shared {
         }
     }
 
+    /// Returns a cached EtcdCluster, unless it cannot be parsed.
+    pub(crate) fn cluster(&self, key: &Key) -> Option<Arc<EtcdCluster>> {
+        self.writer.stores.clusters.get(&key.namespace, &key.name)?.object.clone().ok()
+    }
+
     /// Returns the role that the operator lacks in a cluster's etcd.
     pub(crate) fn missing_role(&self, cluster: &EtcdCluster) -> Option<MissingRole> {
         self.missing_roles.lock().get(cluster.metadata.uid.as_ref()?).cloned()

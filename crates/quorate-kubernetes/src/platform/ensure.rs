@@ -11,7 +11,7 @@ use super::{
     formed::formed, inheritance::awaits_data, parsed::ParsedCluster, velero,
 };
 use crate::{
-    cache::{cached::MemberView, watch::Stores},
+    cache::cached::MemberView,
     error::{KubernetesError, RenderError},
     labels, render,
     resources::{ensure::ensure, update_in_place::record_applied},
@@ -29,7 +29,7 @@ impl KubernetesPlatform {
     ///
     /// # Errors
     /// Fails if the API server is unavailable, or if the peer Service, through which members find each other,
-    /// cannot be written.
+    /// cannot be created.
     pub(crate) async fn ensure_objects(&self) -> Result<Vec<SpecProblem>, KubernetesError> {
         let cluster = self.objects.cluster()?;
         if let Some(annotation) = super::formed::damaged_annotation(&cluster) {
@@ -53,8 +53,7 @@ impl KubernetesPlatform {
         let effective = EffectiveCluster::from_cache(&self.objects)?;
         let cluster = Arc::clone(&effective.cluster);
 
-        let Stores { services, budgets, .. } = &*self.objects.writer.stores;
-        ensure(&self.objects, services, &render::peer_service(&cluster)).await?;
+        let peer_service = self.ensure_peer_service(&cluster).await?;
 
         // Clients also use the members of a former cluster that are still running.
         let members = [self.objects.members(), self.objects.orphaned_members()].concat();
@@ -70,12 +69,15 @@ impl KubernetesPlatform {
         };
 
         let mut results = vec![
+            ("the peer Service", peer_service),
+            ("the metadata of a member", Box::pin(self.ensure_member_metadata(&cluster)).await),
             ("an EtcdMember", record_applied(&self.objects, &cluster).await),
             ("the client Service", self.ensure_client_service(&cluster, &members).await),
         ];
         if !self.skips_secrets() {
             let certificates = self.shared.certificates(&cluster);
             results.extend([
+                ("the metadata of a Secret", Box::pin(self.ensure_secret_metadata(&cluster, desired)).await),
                 ("the admin credentials Secret", Box::pin(self.ensure_login_secret(&cluster, desired)).await),
                 ("the source of certificates", Box::pin(certificates.ensure_sources(desired)).await),
                 ("the client Secret", certificates.ensure_client_secret(desired).await),
@@ -83,6 +85,7 @@ impl KubernetesPlatform {
                 ("the owner of the CA Secrets", Box::pin(self.ensure_secret_owners(&cluster, desired)).await),
             ]);
         }
+        let budgets = &self.objects.writer.stores.budgets;
         results.push(("the PodDisruptionBudget", ensure(&self.objects, budgets, &budget).await));
         let mut problems = self.tolerate_failures(results)?;
 
@@ -97,6 +100,22 @@ impl KubernetesPlatform {
 
         *self.ensured.lock() = Some(parsed);
         Ok(problems)
+    }
+
+    /// Returns a failed update as the inner error, because the members still find each other.
+    async fn ensure_peer_service(
+        &self,
+        cluster: &EtcdCluster,
+    ) -> Result<Result<(), KubernetesError>, KubernetesError> {
+        let services = &self.objects.writer.stores.services;
+        let exists = services
+            .get(&self.objects.namespace, &labels::peer_service(&self.objects.name))
+            .is_some();
+
+        match ensure(&self.objects, services, &render::peer_service(cluster)).await {
+            Err(error @ KubernetesError::Call(_)) if exists => Ok(Err(error)),
+            result => result.map(Ok),
+        }
     }
 
     async fn prepare_first_members(

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Returns the names of the Secrets that hold the CAs of these sides, and the certificate of the clients.
-fn secret_names(cluster: &str, sides: impl IntoIterator<Item = Side>) -> Vec<String> {
+pub(super) fn secret_names(cluster: &str, sides: impl IntoIterator<Item = Side>) -> Vec<String> {
     let mut names = Vec::new();
     for side in sides {
         names.push(labels::authority_secret(cluster, side));

@@ -4,6 +4,7 @@ pub(crate) mod act;
 mod backup_query;
 mod backup_version;
 pub(crate) mod cluster;
+mod common_metadata;
 mod desired;
 pub(crate) mod effective;
 pub(crate) mod ensure;

@@ -12,7 +12,7 @@ use quorate_plan::{ClusterId, Scheme, Side, status::ClusterStatus, transport::Li
 use serde_json::{Map, Value, json};
 
 use super::{
-    ImagePull, RenderContext, merge, meta,
+    ImagePull, RenderContext, common_metadata, merge, meta,
     names::{BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME},
     peer_domain,
     pod::{binary_volume, container_security_context, etcd_path, guard, literal, pod_security_context},
@@ -469,6 +469,8 @@ fn base_pod(
         },
     });
 
+    // These Pods are replaced rather than patched, so they need no record.
+    merge::merge(&mut pod, &json!({"metadata": common_metadata::applied(&member.metadata)}));
     ImagePull::from_member(member).apply(&mut pod);
     merge::merge(&mut pod, &json!({"spec": inherited_fields(member.spec.pod_template.as_ref())}));
     pod

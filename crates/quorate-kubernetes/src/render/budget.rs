@@ -51,7 +51,10 @@ fn budget_with_minimum(cluster: &EtcdCluster, available: usize) -> PodDisruption
         ..PodDisruptionBudgetSpec::default()
     };
 
-    let fingerprint = meta::fingerprint(&(&metadata.labels, &spec));
+    let fingerprint = match &metadata.annotations {
+        Some(annotations) => meta::fingerprint(&(&metadata.labels, annotations, &spec)),
+        None => meta::fingerprint(&(&metadata.labels, &spec)),
+    };
     meta::set_fingerprint(&mut metadata, fingerprint);
     PodDisruptionBudget { metadata, spec: Some(spec), status: None }
 }

@@ -1,11 +1,11 @@
 //! Renders the cert-manager Certificates for members and clients.
 
 use kube::{CustomResource, ResourceExt};
-use quorate_api::{CertificateOptions, EtcdCluster, ExternalCertificates, IssuerRef, Tls};
+use quorate_api::{CertificateOptions, CommonMetadata, EtcdCluster, ExternalCertificates, IssuerRef, Tls};
 use quorate_plan::Side;
 use serde::{Deserialize, Serialize};
 
-use super::meta;
+use super::{common_metadata, meta};
 use crate::labels;
 
 /// The fields of a cert-manager Certificate spec that the operator sets.
@@ -36,6 +36,9 @@ pub(crate) struct CertificateSpec {
     /// How long before its expiry the certificate is renewed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renew_before: Option<String>,
+    /// The labels and annotations of the Secret. Not read, because others may add to them.
+    #[serde(skip_deserializing, skip_serializing_if = "CommonMetadata::is_empty")]
+    pub secret_template: CommonMetadata,
 }
 
 /// The fields of a cert-manager Certificate status that the operator reads.
@@ -172,6 +175,7 @@ fn certificate(
         },
         duration: options.duration.clone(),
         renew_before: options.renew_before.clone(),
+        secret_template: common_metadata::desired(cluster),
     };
 
     Certificate { metadata: meta::for_cluster(name, cluster), spec, status: None }

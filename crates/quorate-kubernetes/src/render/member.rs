@@ -99,7 +99,10 @@ pub(crate) fn new_member(
     let mut metadata = meta::for_cluster(name.0.clone(), cluster);
     metadata.owner_references = Some(vec![meta::blocking_owner(cluster)]);
     if is_initial_member && let Some(request) = cluster.annotations().get(labels::REPLACE_DATA) {
-        metadata.annotations = Some([(labels::REPLACE_DATA.to_owned(), request.clone())].into());
+        metadata
+            .annotations
+            .get_or_insert_default()
+            .insert(labels::REPLACE_DATA.to_owned(), request.clone());
     }
 
     let mut member = EtcdMember { metadata, spec, status: None };

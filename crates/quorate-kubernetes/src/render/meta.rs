@@ -8,6 +8,7 @@ use quorate_api::{EtcdCluster, EtcdMember};
 use serde::Serialize;
 use serde_json::Value;
 
+use super::common_metadata;
 use crate::labels;
 
 /// Returns the labels that identify a cluster's objects.
@@ -37,13 +38,20 @@ pub(super) fn selector(cluster: &str) -> BTreeMap<String, String> {
 
 /// Returns the metadata of an object that the cluster owns.
 pub(crate) fn for_cluster(name: String, cluster: &EtcdCluster) -> ObjectMeta {
-    ObjectMeta {
+    let mut metadata = ObjectMeta {
         name: Some(name),
         namespace: cluster.namespace(),
         labels: Some(cluster_labels(&cluster.name_any(), &uid(cluster))),
         owner_references: Some(vec![owner(cluster)]),
         ..ObjectMeta::default()
-    }
+    };
+    common_metadata::add(&mut metadata, &common_metadata::desired(cluster));
+    metadata
+}
+
+/// Adds the common metadata of a member to one of its objects.
+pub(super) fn inherit(object: &mut ObjectMeta, member: &EtcdMember) {
+    common_metadata::add(object, &common_metadata::applied(&member.metadata));
 }
 
 /// Returns an object's UID, or an empty string if the object has not been created yet.

@@ -9,6 +9,7 @@
 mod backup;
 mod budget;
 mod certificate;
+pub(crate) mod common_metadata;
 mod credentials_pod;
 mod in_place;
 mod limit_range;

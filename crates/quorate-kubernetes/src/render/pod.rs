@@ -89,6 +89,7 @@ pub fn pod(member: &EtcdMember, started: bool, context: &RenderContext) -> Resul
 
     let mut pod: Pod = serde_json::from_value(pod).map_err(|error| invalid(error.to_string()))?;
     pod.metadata.owner_references = Some(vec![meta::blocking_owner(member)]);
+    meta::inherit(&mut pod.metadata, member);
     meta::set_fingerprint(&mut pod.metadata, pod_fingerprint(member));
     if let Some(in_place) = InPlaceFields::from_template(member.spec.pod_template.as_ref()).written() {
         pod.annotations_mut().insert(labels::CHANGED_IN_PLACE.to_owned(), in_place);

@@ -48,18 +48,17 @@ pub fn pvc(member: &EtcdMember) -> Option<PersistentVolumeClaim> {
     }
     annotations.extend(user_metadata.annotations);
 
-    Some(PersistentVolumeClaim {
-        metadata: ObjectMeta {
-            name: Some(member.name_any()),
-            namespace: member.namespace(),
-            labels: Some(labels),
-            annotations: Some(annotations),
-            owner_references: owner,
-            ..ObjectMeta::default()
-        },
-        spec: Some(pvc_spec(spec)),
-        status: None,
-    })
+    let mut metadata = ObjectMeta {
+        name: Some(member.name_any()),
+        namespace: member.namespace(),
+        labels: Some(labels),
+        annotations: Some(annotations),
+        owner_references: owner,
+        ..ObjectMeta::default()
+    };
+    meta::inherit(&mut metadata, member);
+
+    Some(PersistentVolumeClaim { metadata, spec: Some(pvc_spec(spec)), status: None })
 }
 
 /// Returns the PVC labels and annotations from the spec, without the reserved `quorate.dev/` keys. Adds a

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::{ByteString, api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use kube::ResourceExt;
-use quorate_api::{EtcdCluster, EtcdMember, EtcdUser};
+use quorate_api::{CommonMetadata, EtcdCluster, EtcdMember, EtcdUser};
 use quorate_member::guard::protocol::{CLIENT_PORT, CLIENT_TLS_PORT};
 use quorate_plan::{Scheme, Side, transport::Listen};
 
-use super::meta;
+use super::{common_metadata, meta};
 use crate::labels;
 
 /// The contents of a Secret, by entry name.
@@ -27,27 +27,25 @@ pub(crate) fn client_secret(cluster: &EtcdCluster, name: String, data: SecretDat
 /// Renders the Secret with the admin credentials. It has no owner, because the volumes and backups that need
 /// the password outlive the cluster.
 pub fn login_secret(cluster: &EtcdCluster, name: String, data: SecretData) -> Secret {
-    let secret_labels = [(labels::CLUSTER, cluster.name_any()), (labels::CLUSTER_UID, meta::uid(cluster))];
-    let metadata = ObjectMeta {
-        name: Some(name),
-        namespace: cluster.namespace(),
-        labels: Some(secret_labels.map(|(label, value)| (label.to_owned(), value)).into()),
-        ..ObjectMeta::default()
-    };
+    let mut metadata = meta::for_cluster(name, cluster);
+    metadata.owner_references = None;
+    // Argo CD and similar tools treat an ownerless object with this label as their own, and prune it.
+    metadata.labels.get_or_insert_default().remove(labels::APP_INSTANCE);
     secret(metadata, "kubernetes.io/basic-auth", data)
 }
 
 /// Renders the copy of a Secret that a new cluster sets aside. Each version of the Secret has a copy with another name.
-pub(crate) fn former_secret(cluster: &str, secret: &Secret) -> Secret {
+pub(crate) fn former_secret(cluster: &EtcdCluster, secret: &Secret) -> Secret {
     let mut suffix = meta::fingerprint(&(secret.uid(), secret.resource_version()));
     suffix.truncate(8);
 
-    let metadata = ObjectMeta {
+    let mut metadata = ObjectMeta {
         name: Some(format!("{}-former-{suffix}", secret.name_any())),
         namespace: secret.namespace(),
-        labels: Some([(labels::FORMER_DATA_OF.to_owned(), cluster.to_owned())].into()),
+        labels: Some([(labels::FORMER_DATA_OF.to_owned(), cluster.name_any())].into()),
         ..ObjectMeta::default()
     };
+    common_metadata::add(&mut metadata, &common_metadata::desired(cluster));
     Secret { metadata, type_: secret.type_.clone(), data: secret.data.clone(), ..Secret::default() }
 }
 
@@ -62,13 +60,14 @@ pub(crate) fn digest_key_secret(cluster: &EtcdCluster, name: String, key: &str) 
 
 /// Renders a member's Secret. The EtcdMember owns it.
 pub fn member_secret(member: &EtcdMember, name: String, data: SecretData) -> Secret {
-    let metadata = ObjectMeta {
+    let mut metadata = ObjectMeta {
         name: Some(name),
         namespace: member.namespace(),
         labels: Some(meta::member_labels(member)),
         owner_references: Some(vec![meta::owner(member)]),
         ..ObjectMeta::default()
     };
+    meta::inherit(&mut metadata, member);
     secret(metadata, "Opaque", data)
 }
 
@@ -77,16 +76,18 @@ pub(crate) fn user_secret(
     namespace: &str,
     name: String,
     (user, uid): (&str, &str),
+    added: &CommonMetadata,
     data: SecretData,
 ) -> Secret {
     let mut owner = meta::blocking_reference::<EtcdUser>(user.to_owned(), uid.to_owned());
     owner.block_owner_deletion = None;
-    let metadata = ObjectMeta {
+    let mut metadata = ObjectMeta {
         name: Some(name),
         namespace: Some(namespace.to_owned()),
         owner_references: Some(vec![owner]),
         ..ObjectMeta::default()
     };
+    common_metadata::add(&mut metadata, added);
 
     let has_key_pair = data.contains_key("tls.crt") && data.contains_key("tls.key");
     let kind = if has_key_pair { "kubernetes.io/tls" } else { "Opaque" };

@@ -17,6 +17,7 @@ pub(crate) fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) ->
         image_pull_policy,
         pod_template,
         services,
+        common_metadata,
         deletion_policy,
         drain_policy: _,
         etcd: _,
@@ -39,6 +40,7 @@ pub(crate) fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) ->
         ("image", image.is_some(), "members run the etcd binary given to `quorate up --etcd`"),
         ("imagePullPolicy", image_pull_policy.is_some(), "no image is pulled"),
         ("podTemplate", pod_template.is_some(), "Pods exist only on Kubernetes"),
+        ("commonMetadata", common_metadata.is_some(), "labels and annotations exist only on Kubernetes"),
         ("tls.peer.mode", is_external(Side::Peer), no_secrets),
         ("tls.client.mode", is_external(Side::Client), no_secrets),
         (

@@ -56,6 +56,7 @@ pub fn all() -> Vec<Case> {
     options::options(&mut cases);
     pods::storage(&mut cases);
     pods::pods(&mut cases);
+    pods::common_metadata(&mut cases);
     pods::tls(&mut cases);
     backups::backups(&mut cases);
     changing::changing(&mut cases);

@@ -254,3 +254,25 @@ pub fn pods(cases: &mut Vec<Case>) {
     create("services: {}", Accepted);
     create("services: {peers: {}}", Malformed("spec.services.peers is not a field"));
 }
+
+pub fn common_metadata(cases: &mut Vec<Case>) {
+    let mut metadata = |fields: &str, verdict| {
+        cases.push(case("demo", None, &format!("{{size: 3, commonMetadata: {{{fields}}}}}"), verdict));
+    };
+    let long = "a".repeat(64);
+
+    metadata("labels: null, annotations: null", Accepted);
+    metadata("labels: {team: a_B.1, example.com/Cost-center: '', app.kubernetes.io/part-of: shop}", Accepted);
+    metadata("annotations: {example.com/owner: 'Shop team <shop@example.com>'}", Accepted);
+
+    for field in ["labels", "annotations"] {
+        for key in ["a b", "-a", "a/", "/a", "a/b/c", "Example.com/a", "a..b/c", &long] {
+            metadata(&format!("{field}: {{{key:?}: x}}"), Refused("a key must be 1 to 63 letters"));
+        }
+        metadata(&format!("{field}: {{quorate.dev/cluster: x}}"), Refused("reserved for Quorate"));
+    }
+    for value in ["a b", "a-", "a@b", &long] {
+        metadata(&format!("labels: {{team: {value:?}}}"), Refused("the value of a label must be at most 63"));
+    }
+    metadata("labels: {app.kubernetes.io/instance: x}", Refused("reserved for Quorate"));
+}

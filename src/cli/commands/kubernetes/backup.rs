@@ -32,7 +32,7 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), CommandError> {
     operator.before_request(&server, true).await?;
 
     let name = format!("{}-{}", spec.cluster, Timestamp::now().strftime("%Y%m%d-%H%M%S"));
-    server.create_backup(&EtcdBackup::new(&name, spec)).await?;
+    server.create_backup(&cluster, EtcdBackup::new(&name, spec)).await?;
     exit::note(&format!("created EtcdBackup {name}; the backup continues if you interrupt this command"));
 
     let status = wait(&server, &mut operator, &name, deadline).await?;

@@ -6,6 +6,7 @@ mod images;
 use std::{future::Future, net::SocketAddr, sync::Arc};
 
 use clap::Args;
+use quorate_api::CommonMetadata;
 use quorate_kubernetes::{Context, api_server::client, leader_election::Elector};
 use quorate_telemetry::{
     health::{Health, Stage},
@@ -35,6 +36,9 @@ pub(crate) struct OperatorArgs {
     /// The name of the leader election Lease. Each installation in a namespace needs its own.
     #[arg(long, env = "QUORATE_LEASE_NAME", default_value = "quorate", value_name = "NAME")]
     lease_name: String,
+    /// The labels and annotations of that Lease, as JSON such as {"labels": {"team": "a"}}.
+    #[arg(long, env = "QUORATE_LEASE_METADATA", value_name = "JSON", value_parser = metadata)]
+    lease_metadata: Option<CommonMetadata>,
     /// The unique name of this replica, normally the Pod name. Defaults to the host name with a random
     /// suffix.
     #[arg(long, env = "POD_NAME", value_name = "NAME")]
@@ -61,6 +65,10 @@ pub(crate) struct OperatorArgs {
     no_leader_election: bool,
 }
 
+fn metadata(text: &str) -> Result<CommonMetadata, serde_json::Error> {
+    serde_json::from_str(text)
+}
+
 fn count(text: &str) -> Result<usize, &'static str> {
     match text.parse() {
         Ok(0) | Err(_) => Err("expected a whole number of at least 1"),
@@ -80,10 +88,12 @@ pub(crate) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), Com
 
     let client = client::connect(Arc::clone(&metrics)).await?;
     let lease = (!args.no_leader_election).then(|| (args.lease_namespace.clone(), args.lease_name.clone()));
+    let lease_metadata = args.lease_metadata.clone().unwrap_or_default();
     let context = context(args, client, metrics, health);
     let elector = lease.map(|(namespace, name)| {
         let metrics = Arc::clone(&context.metrics);
         Elector::new(context.client.clone(), &namespace, &name, &context.identity, metrics)
+            .with_metadata(lease_metadata)
             .reporting(Arc::clone(&context.health))
     });
 

@@ -9,7 +9,7 @@ use kube::{
 };
 use quorate_api::EtcdCluster;
 use quorate_pki::Entries;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{ApiWriter, Result};
 use crate::{api_server::patch, cache::store::Identity, error::failed, labels, render::Certificate};
@@ -104,6 +104,11 @@ impl ApiWriter {
         self.patch(secret, json!({ "metadata": metadata })).await
     }
 
+    /// Applies a merge patch to the metadata of a Secret.
+    pub(crate) async fn patch_secret_metadata(&self, secret: &Identity, patch: &Value) -> Result<Secret> {
+        self.patch(secret, json!({ "metadata": patch })).await
+    }
+
     /// Sets the owners of a Secret. Fails if the Secret changed after it was read.
     pub(crate) async fn set_secret_owners(
         &self,
@@ -119,6 +124,14 @@ impl ApiWriter {
     /// Creates a Certificate.
     pub(crate) async fn create_certificate(&self, certificate: &Certificate) -> Result<()> {
         self.create::<Certificate, _>(certificate).await.map(drop)
+    }
+
+    /// Applies a merge patch to the labels and annotations of a Certificate, and of the Secret that cert-manager writes.
+    pub(crate) async fn patch_certificate_metadata(&self, found: &Certificate, patch: &Value) -> Result<()> {
+        let change = json!({ "metadata": patch, "spec": { "secretTemplate": patch } });
+        self.patch::<Certificate>(&Identity::from_metadata(&found.metadata), change)
+            .await
+            .map(drop)
     }
 
     /// Updates the spec, labels and owners of an existing Certificate to match `desired`.

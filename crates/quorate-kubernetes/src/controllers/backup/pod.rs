@@ -62,7 +62,8 @@ pub(super) async fn reconcile(key: Key, caches: &Caches<'_>, events: Option<&Eve
         && let Some(events) = events
         && let Some(event) = event(&before, &after)
     {
-        events.send(&backup.object_ref(&()), event);
+        let cluster = caches.shared.cluster(&Key::new(&key.namespace, &backup.spec.cluster));
+        events.send(&backup.object_ref(&()), cluster.as_deref(), event);
     }
     if after.is_over() && annotated.is_none() {
         let annotated = writer.write_backup_result(backup, &result_annotation(backup, &after)).await?;

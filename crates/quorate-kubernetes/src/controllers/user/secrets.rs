@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::{Resource, ResourceExt};
 use parking_lot::Mutex;
-use quorate_api::{Auth, EtcdCluster, EtcdUser, EtcdUserStatus};
+use quorate_api::{Auth, CommonMetadata, EtcdCluster, EtcdUser, EtcdUserStatus, UserSecret};
 use quorate_pki::Password;
 use quorate_plan::{
     auth::{AuthStore, MAX_PASSWORD_BYTES, NOT_ENFORCED, Permission, UserState},
@@ -25,6 +25,7 @@ use crate::{
     error::CallError,
     events::{EventDraft, EventSender, Kind},
     platform::cluster::Shared,
+    render::common_metadata,
 };
 
 /// How often all users are reconciled without an event.
@@ -133,7 +134,8 @@ impl<'u> UserSecrets<'u> {
         let shared = self.shared;
         let updated = shared.writer.write_user_status(&user.identity, status).await?;
         if let Some(event) = event(&user.status, status) {
-            self.events.send(&regarding(&updated), event);
+            let cluster = shared.cluster(&user.cluster).filter(|cluster| user.is_allowed(cluster));
+            self.events.send(&regarding(&updated), cluster.as_deref(), event);
         }
         shared.users.all.learn(shared.credential_specs.record(updated));
         Ok(())
@@ -188,6 +190,7 @@ impl Round {
                 .map(|(admin, own)| own.unwrap_or_else(|| admin.derive_for_user(&user.name(), generation))),
             generation,
             may_create: store.may_issue_credentials(mode),
+            metadata: secret_metadata(cluster, &spec.secret),
         };
 
         let inputs = (user.generation, source.mark(), user_inputs.clone());
@@ -212,6 +215,13 @@ impl Round {
         check_access(shared, user, cluster)?;
         Ok((expires, store.enabled))
     }
+}
+
+fn secret_metadata(cluster: &EtcdCluster, secret: &UserSecret) -> CommonMetadata {
+    let mut metadata = common_metadata::desired(cluster);
+    metadata.labels.extend(secret.labels.clone());
+    metadata.annotations.extend(secret.annotations.clone());
+    metadata
 }
 
 /// A failed request leaves a user ready if the status describes its spec, and its certificate has not expired.

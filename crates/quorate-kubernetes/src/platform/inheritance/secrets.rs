@@ -224,7 +224,7 @@ impl KubernetesPlatform {
     /// Copies a Secret to another name, and only then deletes it.
     async fn set_secret_aside(&self, secret: &Secret) -> Result<(), KubernetesError> {
         let namespace = &self.objects.namespace;
-        let copy = render::former_secret(&self.objects.name, secret);
+        let copy = render::former_secret(&*self.objects.cluster()?, secret);
         let name = secret.name_any();
         let copy_name = copy.name_any();
 
