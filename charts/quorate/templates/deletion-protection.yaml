@@ -11,7 +11,7 @@ metadata:
   name: {{ $name }}
   {{- include "quorate.marks" (dict "root" .root) | nindent 2 }}
 spec:
-  {{- include (printf "quorate.protect.%s" .resource) . | nindent 2 }}
+  {{- include (printf "quorate.protect.%s" .resource) (dict "root" .root "name" $name) | nindent 2 }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -25,7 +25,25 @@ spec:
   paramRef:
     selector: {matchLabels: {quorate.dev/protected: "true"}}
     parameterNotFoundAction: Allow
+  {{- /* DigitalOcean's upgrade check reports an error for a policy that can deny core resources in kube-system. */}}
+  {{- if or (eq .resource "namespaces") (not .root.Values.deletionProtection) }}
+  matchResources:
+    namespaceSelector: {matchExpressions: [{key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system]}]}
   {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- /*
+A CEL expression for whether an EtcdCluster has no data, so that a failed first installation can be rolled back. The
+operator writes the annotations before a cluster gets data, whereas the status may be late.
+*/ -}}
+{{- define "quorate.isEmpty" -}}
+{{ . }}.?status.?empty.orValue(false) && !{{ . }}.metadata.?annotations.orValue({}).exists(key, key in ["quorate.dev/formed", "quorate.dev/join"])
+{{- end }}
+
+{{- /* A CEL expression for the command that ends the protection of an EtcdCluster. */ -}}
+{{- define "quorate.unprotect" -}}
+"`kubectl label etcdcluster " + {{ . }}.metadata.name + " -n " + {{ . }}.metadata.namespace + " quorate.dev/protected-`"
 {{- end }}
 
 {{- define "quorate.protect.clusters" -}}
@@ -36,9 +54,13 @@ matchConstraints:
   # Without their PriorityClass, member Pods cannot be recreated. It has no namespace in which to find its cluster.
   - {operations: [DELETE], apiGroups: [scheduling.k8s.io], apiVersions: ["*"], resources: [priorityclasses]}
 validations:
-- expression: "false"
+- expression: 'request.kind.kind != "EtcdCluster" || {{ include "quorate.isEmpty" "oldObject" }}'
   reason: Forbidden
-  message: the object is protected; to delete it, first remove its label quorate.dev/protected
+  messageExpression: '"the object is protected; to delete it, first remove its label quorate.dev/protected with " + {{ include "quorate.unprotect" "oldObject" }}'
+- expression: request.kind.kind != "PriorityClass"
+  reason: Forbidden
+  messageExpression: '"the object is protected; to delete it, first remove its label with `kubectl label priorityclass " + oldObject.metadata.name
+    + " quorate.dev/protected-`"'
 {{- end }}
 
 {{- /*
@@ -53,10 +75,11 @@ matchConstraints:
   resourceRules:
   - {operations: [DELETE], apiGroups: ["*"], apiVersions: ["*"], resources: ["*"], scope: Namespaced}
 validations:
-- expression: oldObject.metadata.labels["quorate.dev/protected-with"] != params.metadata.name
+- expression: 'oldObject.metadata.labels["quorate.dev/protected-with"] != params.metadata.name || {{ include "quorate.isEmpty" "params" }}'
   reason: Forbidden
-  messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; first remove its label quorate.dev/protected, or to delete only
-    this object, remove the object''s label quorate.dev/protected-with"'
+  messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; first run " + {{ include "quorate.unprotect" "params" }}
+    + ", or to delete only this object, run `kubectl label " + request.resource.resource + " " + oldObject.metadata.name + " -n "
+    + params.metadata.namespace + " quorate.dev/protected-with-`"'
 {{- end }}
 
 {{- /* A namespace that is being deleted would keep its protected EtcdCluster, but lose the Pods, PVCs and Secrets. */ -}}
@@ -70,7 +93,7 @@ matchConstraints:
 validations:
 - expression: "false"
   reason: Forbidden
-  messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; to delete the namespace, first remove its label quorate.dev/protected"'
+  messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; to delete the namespace, first run " + {{ include "quorate.unprotect" "params" }}'
 {{- end }}
 
 {{- /* Kubernetes deletes the objects of a deleted CRD without admission control. */ -}}
@@ -85,7 +108,8 @@ matchConstraints:
 validations:
 - expression: "false"
   reason: Forbidden
-  message: deleting this CRD would delete all of its objects; first uninstall Quorate's operator, or set deletionProtection=false in its chart
+  message: deleting this CRD would delete all of its objects; first uninstall Quorate's operator, or set deletionProtection=false in its chart;
+    if that release is gone, run `kubectl delete validatingadmissionpolicybinding {{ .name }}`
 {{- end }}
 
 {{- $resources := list "clusters" "dependents" "namespaces" "crds" }}

@@ -38,7 +38,7 @@ pub use self::{
     unobserved::{MAX_AGE, after_failed_pass, unobserved, with_age},
 };
 use super::{
-    Decision, Member, MemberName, Membership, RuleDecision, Side, Sides, World,
+    Admission, Decision, Member, MemberName, Membership, RuleDecision, Side, Sides, World,
     backups::VerifiedBackup,
     certificates::Source,
     changes::{majority, roll},
@@ -59,6 +59,10 @@ pub struct ClusterStatus {
     /// The etcd cluster ID, in hexadecimal as etcdctl prints it. Absent until the cluster has formed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
+    /// Whether the cluster is known to have no data: it has not formed, has found no volumes of a former cluster, and
+    /// has begun no migration. Deletion protection does not apply to such a cluster.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub empty: bool,
     /// The lowest etcd version among the members.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
@@ -361,6 +365,7 @@ fn without_conditions(
     ClusterStatus {
         observed_generation: generation,
         cluster_id: world.record.cluster_id.map(|id| id.to_string()),
+        empty: is_empty(world),
         version: lowest_version,
         size: count(members.len()),
         ready: format!("{ready}/{}", world.desired_size() + view.source_members().count()),
@@ -386,6 +391,17 @@ fn without_conditions(
         selector: format!("quorate.dev/cluster={}", world.cluster),
         ..ClusterStatus::default()
     }
+}
+
+/// Returns whether deleting the cluster would lose nothing. No client is admitted before a cluster has formed.
+fn is_empty(world: &World) -> bool {
+    let has_adopted = world
+        .members
+        .iter()
+        .any(|member| member.admission.as_ref().is_some_and(Admission::is_over_data));
+    let has_former_volumes = has_adopted || !world.orphaned_volumes.is_empty();
+
+    world.record.cluster_id.is_none() && world.record.join.is_none() && !has_former_volumes
 }
 
 fn certificates(view: &View<'_>) -> Option<CertificatesStatus> {

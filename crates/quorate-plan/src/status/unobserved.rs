@@ -39,6 +39,7 @@ pub fn unobserved(previous: Option<&ClusterStatus>, reason: &str, now: Timestamp
     status.decision =
         Some(DecisionStatus { waiting_on: Some(WaitingOn::Retry.to_string()), ..DecisionStatus::default() });
     status.losses = None;
+    status.empty = false;
     status.rejections.clear();
 
     // The spec may have been corrected since.

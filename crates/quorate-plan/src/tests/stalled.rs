@@ -234,3 +234,20 @@ fn a_refused_pod_stalls_a_running_cluster_as_soon_as_a_new_one() {
     let accepted_since = cluster(3, 3).with(|world| world.pod_refusal = Some(ProblemKind::Invalid));
     assert!(stalls(&accepted_since).is_none());
 }
+
+#[test]
+fn only_a_cluster_that_is_known_to_have_no_data_is_empty() {
+    let adopting = forming().change(1, |member| member.admission = Some(crate::Admission::over_data()));
+    for (world, expected) in [
+        (none(3), true),
+        (forming(), true),
+        (beside_volumes(), false),
+        (adopting, false),
+        (cluster(3, 3), false),
+    ] {
+        assert_eq!(world.status().empty, expected, "{:?}", world.status());
+    }
+
+    let failure = SpecProblem::not_applied("timed out".into());
+    assert!(!after_failed_pass(Some(&forming().status()), &failure, None, ago(0)).empty);
+}
