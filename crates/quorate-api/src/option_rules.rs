@@ -4,7 +4,7 @@ use kube::core::Rule;
 use quorate_plan::{
     options::{
         AllowedValues, DEFAULT_ELECTION, DEFAULT_HEARTBEAT, DURATION_DIGITS, EtcdOption, FEATURE_GATES,
-        OPTIONS, Refused, typed_features, typed_flags,
+        LOWEST_MILLISECONDS, OPTIONS, Refused, typed_features, typed_flags,
     },
     version::Minor,
 };
@@ -24,6 +24,23 @@ pub(super) fn allowed_values(option: &EtcdOption) -> Option<Rule> {
     };
 
     Some(rule(expression, format!("use {}", option.hint)))
+}
+
+/// Rejects a value that is meant in seconds. The API server ignores this rule while the value is unchanged.
+pub(super) fn not_in_seconds(option: &EtcdOption) -> Option<Rule> {
+    let lowest = lowest_milliseconds(option)?;
+    Some(rule(format!("self >= {lowest}"), seconds_message(option)))
+}
+
+pub(super) fn lowest_milliseconds(option: &EtcdOption) -> Option<i64> {
+    LOWEST_MILLISECONDS
+        .iter()
+        .find(|(field, _)| *field == option.field)
+        .map(|(_, lowest)| *lowest)
+}
+
+pub(super) fn seconds_message(option: &EtcdOption) -> String {
+    format!("the unit is milliseconds, not seconds: use {}", option.hint)
 }
 
 fn number_expression(from: i64, to: i64, others: &[i64]) -> String {

@@ -42,7 +42,8 @@ impl JsonSchema for EtcdSpec {
                 add(&pointer, "maxLength", json!(rules::WORD_LENGTH));
             }
             if let Some(rule) = option_rules::allowed_values(option) {
-                add(&pointer, RULES, json!([rule]));
+                let rules = Vec::from_iter([rule].into_iter().chain(option_rules::not_in_seconds(option)));
+                add(&pointer, RULES, json!(rules));
             }
         }
 

@@ -38,6 +38,9 @@ pub const DEFAULT_HEARTBEAT: i64 = 100;
 pub const DEFAULT_ELECTION: i64 = 1000;
 /// etcd refuses an election timeout above this, in milliseconds (`embed.maxElectionMs`).
 pub(crate) const ELECTION_TIMEOUT_LIMIT: i64 = 50_000;
+/// The lowest new value of each option that is in milliseconds. Anything lower is meant in seconds, and keeps members on a
+/// network from electing a leader. A cluster may keep such a value.
+pub const LOWEST_MILLISECONDS: [(&str, i64); 2] = [("heartbeatInterval", 10), ("electionTimeout", 100)];
 /// etcd raises any shorter interval to this value (`v3rpc.minWatchProgressInterval`).
 const MIN_PROGRESS_INTERVAL: &str = "100ms";
 /// The values of `--log-level`, tested on 3.5, 3.6 and 3.7. etcd also accepts the undocumented `dpanic`.
@@ -115,17 +118,17 @@ etcd_options! {
         field: "heartbeatInterval",
         flag: &[(V3_5, "heartbeat-interval")],
         takes: Numbers(1, i64::MAX, &[]),
-        hint: "at least 1 millisecond; etcd's default is 100",
+        hint: "at least 10 milliseconds; etcd's default is 100",
         in_extra_args: false,
     }
 
     /// How long a member waits without a heartbeat before it starts an election, in milliseconds. Must be at
-    /// least five times heartbeatInterval and at most 50000. Defaults to 1000.
+    /// least five times heartbeatInterval, and from 100 to 50000. Defaults to 1000.
     election_timeout: i64 {
         field: "electionTimeout",
         flag: &[(V3_5, "election-timeout")],
         takes: Numbers(1, ELECTION_TIMEOUT_LIMIT, &[]),
-        hint: "1 to 50000 milliseconds; etcd's default is 1000",
+        hint: "100 to 50000 milliseconds; etcd's default is 1000",
         in_extra_args: false,
     }
 

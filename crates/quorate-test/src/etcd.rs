@@ -392,7 +392,7 @@ pub const EXTREME_OPTIONS: [&str; 2] = [
      raft-write-timeout: 0s, bcrypt-cost: '0', auth-token-ttl: '0', compaction-batch-limit: '0', \
      compaction-sleep-interval: 0s, downgrade-check-time: 0s, warning-apply-duration: 0s, snapshot-catchup-entries: '0', \
      bootstrap-defrag-threshold-megabytes: '0'}",
-    "quotaBackendBytes: 16777216, snapshotCount: 1, heartbeatInterval: 1, electionTimeout: 5, maxRequestBytes: 65536, \
+    "quotaBackendBytes: 16777216, snapshotCount: 1, heartbeatInterval: 10, electionTimeout: 100, maxRequestBytes: 65536, \
      autoCompactionMode: revision, autoCompactionRetention: '1', watchProgressNotifyInterval: 100ms, \
      warningUnaryRequestDuration: 1ms, extraArgs: {max-snapshots: '1', max-wals: '1', max-txn-ops: '1', \
      backend-batch-interval: 1ms, backend-batch-limit: '1', grpc-keepalive-min-time: 1ms, grpc-keepalive-interval: 1ms, \

@@ -11,7 +11,7 @@ use quorate_plan::{
 };
 
 use super::{Problems, rules};
-use crate::EtcdSpec;
+use crate::{EtcdSpec, option_rules};
 
 /// Validates the options and returns them in normalized form. The result is valid only if no problem was
 /// added.
@@ -87,6 +87,22 @@ pub(super) fn check_version(EtcdSpec(etcd): &EtcdSpec, version: EtcdVersion, pro
                      later version"
                 ),
             );
+        }
+    }
+}
+
+/// Rejects a new value that is meant in seconds. `old` is `None` for a new cluster.
+pub(super) fn check_update(old: Option<&EtcdSpec>, EtcdSpec(new): &EtcdSpec, problems: &mut Problems) {
+    for option in OPTIONS {
+        let value = (option.value)(new);
+        let is_unchanged = old.is_some_and(|EtcdSpec(old)| (option.value)(old) == value);
+
+        if let Some(lowest) = option_rules::lowest_milliseconds(option)
+            && let Some(Value::Number(number)) = value
+            && number < lowest
+            && !is_unchanged
+        {
+            problems.add(format!("spec.etcd.{}", option.field), option_rules::seconds_message(option));
         }
     }
 }

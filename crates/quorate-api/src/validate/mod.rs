@@ -193,6 +193,10 @@ pub fn check_update(
         problems.add("spec.version", reason);
     }
 
+    if let Some(options) = &new.etcd {
+        etcd::check_update(old.and_then(|old| old.etcd.as_ref()), options, &mut problems);
+    }
+
     let Some(old) = old else {
         return problems.0;
     };

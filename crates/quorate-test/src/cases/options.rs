@@ -50,6 +50,14 @@ pub fn options(cases: &mut Vec<Case>) {
     for times in ["heartbeatInterval: 200", "electionTimeout: 500", "electionTimeout: 50000"] {
         etcd(times, Accepted);
     }
+    etcd("heartbeatInterval: 10, electionTimeout: 100", Accepted);
+    for times in [
+        "heartbeatInterval: 1",
+        "heartbeatInterval: 1, electionTimeout: 5",
+        "heartbeatInterval: 10, electionTimeout: 50",
+    ] {
+        etcd(times, Refused("the unit is milliseconds, not seconds"));
+    }
     etcd("heartbeatInterval: 10000, electionTimeout: 50000", Accepted);
     etcd("heartbeatInterval: 101, electionTimeout: 505", Accepted);
     for times in [
