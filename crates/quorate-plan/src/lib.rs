@@ -43,6 +43,7 @@ pub mod maintenance;
 mod name;
 mod named;
 pub mod options;
+pub mod outage;
 mod passwords;
 mod policy;
 mod presence;

@@ -158,6 +158,7 @@ impl<P: Platform> Reconciler<P> {
         let mut world =
             observe_world(observed, &mut self.clients, self.policy, self.divergence.clone()).await;
         self.check_password_length(&mut world);
+        self.outage.observe(&mut world, Timestamp::now());
 
         self.maintenance.observe(&mut world, &self.clients).await;
         self.auth.observe(&mut world, &self.clients).await;

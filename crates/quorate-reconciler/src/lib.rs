@@ -59,7 +59,7 @@ pub use self::{
 };
 use quorate_plan::{
     self as plan, Attempts, Decision, Desired, MemberName, Policy, SpecProblem, Step, World,
-    divergence::Divergence, status::ClusterStatus,
+    divergence::Divergence, outage::OutageClock, status::ClusterStatus,
 };
 use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 
@@ -86,6 +86,7 @@ pub struct Reconciler<P> {
     trials: Trials,
     configurations: Configurations,
     links: Links,
+    outage: OutageClock,
     attempts: Option<Attempts>,
     published: Option<ClusterStatus>,
     settled: bool,
@@ -156,6 +157,7 @@ impl<P: Platform> Reconciler<P> {
             trials: Trials::default(),
             configurations: Configurations::default(),
             links: Links::default(),
+            outage: OutageClock::default(),
             attempts: None,
             published,
             settled: false,

@@ -10,7 +10,7 @@ use quorate_etcd::{Class, Credentials, Endpoint, Failure, MemberClient, Observer
 use quorate_pki::Password;
 use quorate_plan::{
     ClusterId, EtcdVersion, Login, Member, MemberId, MemberListEntry, MemberName, Membership, MissingRole,
-    Policy, ProbeError, Report, Scheme, World,
+    PlatformKind, Policy, ProbeError, Report, Scheme, World,
     auth::ADMIN,
     divergence::{Divergence, Outcome},
     gateway,
@@ -216,10 +216,18 @@ pub async fn observe_world(
         let queried = members.iter_mut().chain(next).collect();
         let version = observed.desired.version;
         unresponsive =
-            query_members(clients, queried, &observed.hosts, &observed.ready_by_kubelet, version, is_formed)
-                .await;
+            query_members(clients, queried, &observed.hosts, &observed.ready_by_kubelet, version).await;
     }
     fill_in_leader(&mut members);
+
+    // While a member serves, these calls would delay the detection of a new leader. On Kubernetes, the kubelet reports an outage.
+    let is_any_ready = members
+        .iter()
+        .filter_map(|member| member.report.as_ref())
+        .any(|report| report.ready);
+    if !is_formed || (!is_any_ready && observed.platform != PlatformKind::Kubernetes) {
+        Box::pin(find_leaderless(clients, &mut unresponsive)).await;
+    }
 
     let serving = members
         .iter()
@@ -300,11 +308,10 @@ async fn query_members(
     hosts: &[Host],
     ready_by_kubelet: &BTreeSet<MemberName>,
     desired: EtcdVersion,
-    is_formed: bool,
 ) -> BTreeMap<MemberName, ProbeError> {
     let queries = members.iter().map(|member| {
         let client = clients.for_probe(member, hosts);
-        report(client, member, desired, ready_by_kubelet.contains(&member.name), is_formed)
+        report(client, member, desired, ready_by_kubelet.contains(&member.name))
     });
     let responses = join_all(queries).await;
 
@@ -320,6 +327,18 @@ async fn query_members(
     }
 
     unresponsive
+}
+
+/// Finds the members that are silent only because they have no leader. Such a member serves nothing but its metrics.
+async fn find_leaderless(clients: &Clients, unresponsive: &mut BTreeMap<MemberName, ProbeError>) {
+    let queries = unresponsive.iter_mut().map(|(name, error)| async move {
+        if let Some(client) = clients.get(name)
+            && client.has_leader().await == Ok(false)
+        {
+            *error = ProbeError::NoLeader;
+        }
+    });
+    join_all(queries).await;
 }
 
 /// Returns the user that lacks the root role, if etcd has denied a data comparison or a Status call.
@@ -373,7 +392,6 @@ async fn report(
     member: &Member,
     desired: EtcdVersion,
     ready_by_kubelet: bool,
-    is_formed: bool,
 ) -> Option<Result<Report, ProbeError>> {
     let client = client?;
     let response = if ready_by_kubelet {
@@ -396,11 +414,6 @@ async fn report(
         }
         Err(error) => {
             tracing::debug!(member = %member.name, %error, "failed to read member status");
-
-            // Only bootstrap needs this extra call. Later, it would delay the detection of a new leader.
-            if !is_formed && client.has_leader().await == Ok(false) {
-                return Some(Err(ProbeError::NoLeader));
-            }
             Some(Err(ProbeError::Unresponsive(format!("{}: {}", error.member, error.message))))
         }
     }

@@ -38,6 +38,8 @@ member*--name=trial*) ;;
 lenient*--name=trial*) set -- "$@" --max-txn-ops=128 ;;
 member* | first*--advertise-client-urls=https://10.9.???.201:*) touch /srv/faults/failed; echo injected fault >&2; exit 1 ;;
 later*) if [ -e /srv/broken ]; then echo injected fault >&2; exit 1; fi ;;
+deaf*--name=trial*) ;;
+deaf*--listen-peer-urls*) if [ -e /srv/broken ]; then set -- "$@" --listen-peer-urls=https://127.0.0.1:2399; fi ;;
 esac
 exec {} "$@"
 "#,
@@ -88,7 +90,7 @@ fn spec(fault: &str) -> String {
     format!("size: 3, etcd: {{extraEnv: {{FAULT: {fault}}}}}")
 }
 
-/// Makes the members with the fault `later` crash loop.
+/// Makes the members with the fault `later` crash loop, and restarts those with the fault `deaf`.
 fn break_members(hosts: &Hosts) {
     (1..=3).for_each(|host| _ = hosts.sh(host, "touch /srv/broken; kill -KILL $(pgrep -ox etcd)"));
     hosts.wait_on(1, NO_LEADER);
@@ -255,6 +257,23 @@ fn an_edit_repairs_failing_members_without_a_leading_agent() {
     hosts.wait("two members serve", |status| status.ready_members == 2);
     hosts.switch("on", &[1]);
     hosts.succeed(&["up"]);
+    assert_eq!(hosts.wait_healthy(), members);
+    assert_has_key(&hosts);
+}
+
+#[tag(gate, slow)]
+#[test]
+fn an_edit_reaches_running_members_that_elect_no_leader() {
+    let hosts = with_faulty_etcd();
+    succeeded(up(&hosts, &spec("deaf"), 180));
+    let members = hosts.wait_healthy();
+    hosts.etcdctl(&["put", "key", "kept"]);
+
+    // The members run, but do not listen for their peers.
+    break_members(&hosts);
+    (1..=3).for_each(|host| hosts.wait_on(host, "pgrep -f '127.0.0.[1]:2399'"));
+
+    succeeded(up(&hosts, "size: 3", 400));
     assert_eq!(hosts.wait_healthy(), members);
     assert_has_key(&hosts);
 }

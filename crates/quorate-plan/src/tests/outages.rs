@@ -10,7 +10,9 @@ use super::{
     },
 };
 use crate::{
-    Blocker, ConfigurationRecord, Member, PodSettings, Process, Transport, World, configuration,
+    Blocker, ConfigurationRecord, Member, PlatformKind, PodSettings, ProbeError, Process, Transport, World,
+    configuration,
+    outage::OutageClock,
     version::{EtcdVersion, Minor},
 };
 
@@ -304,4 +306,28 @@ fn members_without_an_image_are_not_given_that_of_another_minor_version() {
     });
 
     reviewed(world, PASSES).waits_for("first choose one of etcd 3.5");
+}
+
+#[test]
+fn a_spec_reaches_running_members_that_say_for_a_minute_that_they_have_no_leader() {
+    let leaderless = |responding: &[u64], seconds| {
+        let mut world = edited(cluster(3, 3), PASSES).no_quorum();
+        world.platform = PlatformKind::Hosts;
+        for member in &mut world.members {
+            member.process = Process::Running { since: ago(1000) };
+            member.report = None;
+        }
+        world.unresponsive = responding.iter().map(|serial| (name(*serial), ProbeError::NoLeader)).collect();
+
+        let mut clock = OutageClock::default();
+        clock.observe(&mut world, ago(seconds));
+        clock.observe(&mut world, ago(0));
+        world
+    };
+
+    check([
+        ("all of them", leaderless(&[1, 2, 3], 60), "Renew 1"),
+        ("an election may still succeed", leaderless(&[1, 2, 3], 59), "wait"),
+        ("the others may serve beyond a partition", leaderless(&[1], 3600), "wait"),
+    ]);
 }

@@ -57,8 +57,8 @@ pub struct Member {
     pub blocker: Option<Blocker>,
     /// The state of the member's CPU and memory.
     pub resources: Resources,
-    /// Since when the kubelet has reported the member's Pod as not ready. Unlike a missing `report`, this cannot be
-    /// due to the reconciler's own network.
+    /// Since when the kubelet has reported the member's Pod as not ready, or elsewhere, since when the member has been in an
+    /// [outage](crate::outage). Unlike a missing `report`, this cannot be due to the reconciler's own network.
     pub unready_since: Option<Timestamp>,
     /// The state of the data directory.
     pub data: Data,
