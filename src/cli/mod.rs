@@ -345,7 +345,7 @@ pub(crate) struct UpArgs {
     /// Check the manifest and print what it would change, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Skip the confirmation prompt (hosts).
+    /// Skip the confirmation prompt.
     #[arg(long)]
     yes: bool,
 }

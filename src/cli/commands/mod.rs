@@ -1,6 +1,7 @@
 //! The commands. Each calls the crates in the right order, asks for confirmation, and prints the result.
 
 pub(crate) mod backup;
+mod confirmation;
 pub(crate) mod down;
 pub(crate) mod dry_run;
 pub(crate) mod explain;

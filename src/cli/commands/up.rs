@@ -1,6 +1,6 @@
 //! `quorate up` in local mode: runs a cluster on this machine until it is stopped.
 
-use std::{io::IsTerminal, net::SocketAddr, sync::Arc};
+use std::{io::IsTerminal, net::SocketAddr, path::Path, sync::Arc};
 
 use futures::future::OptionFuture;
 use quorate_api::{defaults_among, manifest::Manifest, validate};
@@ -17,8 +17,8 @@ use quorate_standalone::{
     },
     restorer::{Purpose, local::Cluster},
     supervisor::{
-        binaries::Binaries, cluster_dir::ClusterDir, first_member::try_spec, logins::Logins, own_files,
-        state::RecordFile,
+        binaries::Binaries, cluster_dir::ClusterDir, first_member::try_spec, lock::Lock, logins::Logins,
+        own_files, state::RecordFile,
     },
 };
 use quorate_telemetry::{
@@ -38,12 +38,13 @@ use super::{
         local_restorer,
         restore::{self, Receiver},
     },
+    confirmation::confirm_changes,
     dry_run,
     join::inspect_source,
 };
 use crate::cli::{
     UpArgs,
-    cluster_dir::{formed_record, open, refuse_foreign_files},
+    cluster_dir::{formed_record, open, read_own_manifest, refuse_foreign_files},
     manifest, metrics_server,
     ui::{
         exit::{self, CommandError},
@@ -62,6 +63,8 @@ pub(crate) async fn run(
     let is_new = formed_record(&dir).is_none();
     if is_new {
         check_logins(&desired)?;
+    } else if let Some(file) = &args.file {
+        confirm_overwrite(&dir, &desired.1, file, args.yes)?;
     }
 
     let (lock, mut record) = open(&dir, &desired, args.file.as_deref(), &args.etcd).await?;
@@ -125,6 +128,36 @@ pub(crate) async fn run(
     drop(show);
     info!(target: logs::SUMMARY, "stopped all members{advice}");
     Ok(())
+}
+
+/// Lists what the manifest from `-f` changes in the directory's copy, which the user may have edited.
+fn confirm_overwrite(
+    dir: &ClusterDir,
+    desired: &Manifest,
+    file: &Path,
+    yes: bool,
+) -> Result<(), CommandError> {
+    let Some(mut current) = formed_record(dir) else {
+        return Ok(());
+    };
+
+    // An edit that was made while the cluster was stopped is not in the record.
+    if let Ok((_, copy)) = read_own_manifest(dir)
+        && let Ok(spec) = follow_in(dir, &current, &copy)
+    {
+        current = RecordFile { spec, users: copy.users, ..current };
+    }
+
+    // The next step refuses such a manifest, and says why.
+    let Ok(spec) = follow_in(dir, &current, desired) else {
+        return Ok(());
+    };
+    let changes = changes::to_spec(&current, &spec, &desired.users);
+    if changes.is_empty() || desired.name != current.name || Lock::is_held(dir) {
+        return Ok(());
+    }
+
+    confirm_changes(&current.name, &changes, file, yes)
 }
 
 /// Restores `spec.bootstrap.from` into a cluster that has not formed yet, or prepares it to start empty.

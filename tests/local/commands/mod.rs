@@ -5,6 +5,7 @@ mod etcdctl;
 mod exit_codes;
 mod kubernetes;
 mod live;
+mod manifest_copy;
 mod namespace_admin;
 mod offline;
 mod proxy;

@@ -24,6 +24,9 @@ const MAX_STORED_BYTES: usize = 1 << 20;
 /// The fields whose values are not printed, because they may hold secrets.
 const HIDDEN: [&str; 3] = ["spec.etcd.extraEnv", "spec.podTemplate", "spec.backup.podTemplate"];
 
+/// How a change shows a field without a value.
+const UNSET: &str = "unset";
+
 /// One difference between a manifest and its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
@@ -93,6 +96,7 @@ fn risk(path: &str, old: &str, new: &str) -> Option<&'static str> {
     match path {
         "spec.size" if new.parse::<i64>().ok() < old.parse().ok() => Some("shrinks the cluster"),
         "spec.version" if version(new) < version(old) => Some("downgrades etcd"),
+        "spec.backup.schedule" if new == UNSET => Some("turns off backups"),
         "spec.auth.mode" if new == "Disabled" => Some("turns off authentication"),
         "spec.tls.peer.mode" | "spec.tls.client.mode" if new == "Disabled" => Some("turns off TLS"),
         "spec.tls.client.plaintext" if new == "true" => Some("accepts clients without TLS"),
@@ -303,5 +307,5 @@ fn differences<'m, V: PartialEq>(
 }
 
 fn or_unset(value: Option<&String>) -> String {
-    value.map_or_else(|| "unset".to_owned(), |value| value.replace(char::is_control, " "))
+    value.map_or_else(|| UNSET.to_owned(), |value| value.replace(char::is_control, " "))
 }

@@ -1,10 +1,6 @@
 //! Applies a manifest to an existing cluster on hosts.
 
-use std::{
-    io::{IsTerminal, stdin},
-    path::Path,
-    time::Duration,
-};
+use std::{path::Path, time::Duration};
 
 use quorate_api::manifest::Manifest;
 use quorate_standalone::{
@@ -21,7 +17,7 @@ use super::refused;
 use crate::cli::{
     UpArgs,
     client::{hosts::until_observed, wait::not_in_effect},
-    commands::{backup::restore::confirm, dry_run},
+    commands::{confirmation::confirm_changes, dry_run},
     manifest,
     ui::{
         exit::{self, CommandError},
@@ -62,13 +58,7 @@ pub(super) async fn update(
 ) -> Result<Deadline, CommandError> {
     let mut update = plan(inspected, desired, file).await?;
     if let Some((_, Manifest { name, .. })) = desired {
-        let changes = update.changes();
-        manifest::show_changes(name, &changes)?;
-
-        let risks = distinct(changes.iter().filter_map(|change| change.risk));
-        // Scripts keep working without --yes.
-        let skip_prompt = risks.is_empty() || args.yes || args.dry_run || !stdin().is_terminal();
-        confirm(&format!("{} {}", file.display(), risks.join(" and ")), skip_prompt)?;
+        confirm_changes(name, &update.changes(), file, args.yes || args.dry_run)?;
     }
 
     let admin = &inspected.installation.admin;
@@ -113,24 +103,4 @@ async fn until_or_rejected(
         result = Box::pin(wait) => result,
         Some(cause) = Box::pin(admin.rejection(&state)) => Err(not_in_effect(&cause)),
     }
-}
-
-/// Returns each risk once, in the order of its first occurrence.
-fn distinct<'a>(risks: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
-    let mut distinct = Vec::new();
-    for risk in risks {
-        if !distinct.contains(&risk) {
-            distinct.push(risk);
-        }
-    }
-
-    distinct
-}
-
-#[cfg(test)]
-#[test]
-fn a_risk_of_several_hosts_is_named_once() {
-    let returns = "brings back a removed host";
-    let listens = "listens on all addresses";
-    assert_eq!(distinct([returns, listens, returns]), [returns, listens]);
 }
