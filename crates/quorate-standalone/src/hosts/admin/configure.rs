@@ -151,7 +151,17 @@ async fn listen_problem(host: &HostSpec) -> Result<Option<String>> {
             .iter()
             .find(|address| !present.contains(*address) && !address.is_loopback());
         if let Some(address) = missing {
-            return Ok(Some(format!("{name} has no address {address}: correct its {field} field")));
+            let remedy = if *address == host.address {
+                format!(
+                    "if that address is translated, as a floating IP is, set {field} to the host's local address, or pass \
+                     it with --listen to `quorate host add`"
+                )
+            } else {
+                format!(
+                    "correct its {field} field, or set it to [0.0.0.0] for a virtual address that moves between hosts"
+                )
+            };
+            return Ok(Some(format!("{name} has no address {address}: {remedy}")));
         }
 
         // An address that is not local is translated to one of the listen addresses.
