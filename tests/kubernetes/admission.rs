@@ -23,6 +23,21 @@ impl Policy {
         policy
     }
 
+    /// Refuses to create or update any object for which `label` lacks one of `values`, apart from the EtcdClusters and what
+    /// Kubernetes creates by itself. The answer has the code 422, because the policy names no reason.
+    pub fn requiring_label(namespace: &TestNamespace, label: &str, values: &[&str]) -> Self {
+        let expression = format!(
+            "object.metadata.?labels[?'{label}'].orValue('') in {values:?} || request.resource.resource == 'etcdclusters' || \
+             request.name in ['default', 'kube-root-ca.crt'] || (request.resource.group == '' && request.resource.resource == 'events')"
+        );
+        let spec = json!({ "validations": [{ "expression": expression, "message": REFUSAL }] });
+
+        let policy = Self("ValidatingAdmissionPolicy");
+        policy.apply(namespace, spec, json!({ "validationActions": ["Deny"] }), "*");
+        policy.wait(namespace, REFUSAL);
+        policy
+    }
+
     /// Sets a field of every new object of a resource to the value of a CEL expression. Before Kubernetes 1.36, this
     /// needs the feature gate `MutatingAdmissionPolicy` and its beta API.
     pub fn mutating(namespace: &TestNamespace, resource: &str, path: &str, value: &str) -> Self {
@@ -54,7 +69,12 @@ impl Policy {
 
     fn apply(&self, namespace: &TestNamespace, mut policy: Value, mut binding: Value, resource: &str) {
         let name = namespace.kubectl.name();
-        let rule = |resource: &str, names: &[&str]| json!({ "apiGroups": ["*"], "apiVersions": ["*"], "operations": ["CREATE"], "resources": [resource], "resourceNames": names });
+        let operations = if resource == "*" {
+            json!(["CREATE", "UPDATE"])
+        } else {
+            json!(["CREATE"])
+        };
+        let rule = |resource: &str, names: &[&str]| json!({ "apiGroups": ["*"], "apiVersions": ["*"], "operations": operations, "resources": [resource], "resourceNames": names });
         policy["matchConstraints"] = json!({
             "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": name } },
             "resourceRules": [rule(resource, &[]), rule("configmaps", &["probe"])],

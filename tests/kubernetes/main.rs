@@ -18,6 +18,7 @@ mod busy_node;
 mod charts;
 mod cloud;
 mod commands;
+mod common_metadata;
 mod consistency;
 mod documentation;
 mod drains;

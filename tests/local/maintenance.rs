@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::PathBuf, time::Duration};
 use etcd_client::{Client, CompactionOptions, DeleteOptions};
 use quorate_etcd::{Endpoint, MemberClient, http::Http};
 use quorate_pki::{Ca, Certificate, Request, SecretKey};
-use quorate_plan::{Step, World, version::Minor};
+use quorate_plan::{Step, World, status::MemberStatus, version::Minor};
 use quorate_reconciler::StepError;
 use quorate_test::{
     etcd::binary,
@@ -88,6 +88,42 @@ fn a_database_full_of_history_recovers_automatically(minor: Minor) {
         with_client(&up, async |mut client| client.get("same", Some(oldest)).await.unwrap().count()),
         1
     );
+}
+
+#[tag(gate)]
+#[test]
+fn a_routine_defragmentation_waits_for_its_schedule() {
+    let schedule = |schedule: &str| format!("maintenance: {{defragmentSchedule: '{schedule}'}}");
+    let tonight = (jiff::Timestamp::now() + Duration::from_hours(12))
+        .strftime("%Y-%m-%dT%H:00:00Z")
+        .to_string();
+    let up = start(Minor::V3_6, &schedule(&format!("0 {} * * *", tonight[11..13].parse::<u8>().unwrap())));
+    let is_large = |member: &MemberStatus| member.db_size > Some(100_000_000);
+
+    with_client(&up, async |mut client| {
+        for _ in 0..110 {
+            client.put("same", vec![7; 1_000_000], None).await.unwrap();
+        }
+        let revision = client.put("same", "small", None).await.unwrap().header().unwrap().revision();
+        client
+            .compact(revision, Some(CompactionOptions::new().with_physical()))
+            .await
+            .unwrap();
+    });
+    up.wait("a postponed defragmentation", LIMIT, |status| {
+        // etcd counts pages as free only after a later write.
+        with_client(&up, async |mut client| client.put("same", "small", None).await.unwrap());
+        status.next_defragmentation.as_ref() == Some(&tonight) && status.members.iter().all(is_large)
+    });
+    assert!(up.succeed(&["status"]).contains(&format!("postponed until {tonight}")));
+
+    up.apply(&schedule("0 25 * * *"), "");
+    up.wait("the mistake", LIMIT, |status| status.is("Stalled") && status.members.iter().all(is_large));
+
+    up.apply(&schedule("@hourly"), "");
+    up.wait("small files", LIMIT, |status| {
+        status.is("Ready") && status.next_defragmentation.is_none() && !status.members.iter().any(is_large)
+    });
 }
 
 quorate_test::test_versions!(

@@ -1,13 +1,12 @@
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
 use quorate_api::{EtcdClusterSpec, validate};
 use quorate_etcd::{Call, Class, Credentials, Endpoint, Failure};
 use quorate_plan::{
-    Admission, ClusterId, MemberConfig, MemberName, PlatformKind, Record, Side, Sides,
-    certificates::Certificates, transport::CaId, version::Minor,
+    Admission, ClusterId, MemberConfig, MemberName, PlatformKind, Side, transport::CaId, version::Minor,
 };
 
 use super::*;

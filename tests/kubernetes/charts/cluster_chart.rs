@@ -114,6 +114,41 @@ pub(super) fn assert_a_refused_uninstall_deletes_nothing() {
     assert_eq!(release.get(&left, "{.items[*].metadata.name}"), "");
 }
 
+/// Like [`assert_a_refused_uninstall_deletes_nothing`], this needs the policies.
+pub(super) fn assert_a_failed_first_installation_can_be_repeated() {
+    let namespace = TestNamespace::new("quorate-first-install");
+    let install = |class: &str, timeout: &str| {
+        let claim = format!(
+            r#"{{"storageClassName": "{class}", "resources": {{"requests": {{"storage": "1Gi"}}}}}}"#
+        );
+        let arguments = [
+            &["upgrade", "--install", "demo", "charts/etcd-cluster", "--rollback-on-failure", timeout][..],
+            &["--namespace", namespace.kubectl.name(), "--set=spec.bootstrap.adopt=true"],
+            &[r#"--set-json=commonLabels={"quorate.dev/protected": "true"}"#],
+            &[&format!("--set-json=spec.storage.volumeClaimTemplate.spec={claim}")],
+        ];
+        output_text(&run(&tool("helm"), &arguments.concat()))
+    };
+    let delete = || namespace.kubectl.run(&["delete", "etcdcluster/demo", "--dry-run=server"], "");
+
+    let failure = install("missing", "--timeout=30s").unwrap_err();
+    assert!(failure.contains("has been uninstalled"), "{failure}");
+    install("standard", "--timeout=300s").unwrap();
+    assert!(delete().err.contains("is protected"));
+
+    // A cluster that has not formed is protected while it waits beside the former PVCs.
+    namespace.kubectl.unprotect_clusters();
+    namespace
+        .kubectl
+        .must(&["delete", "etcdcluster/demo", "--cascade=foreground"], "");
+    namespace.apply_spec("demo", "size: 3");
+    namespace
+        .kubectl
+        .must(&["label", "etcdcluster/demo", "quorate.dev/protected=true"], "");
+    crate::helpers::wait_for(&namespace, "SpecApplied", &["VolumesLeft"]);
+    assert!(delete().err.contains("is protected"));
+}
+
 #[tag(soak)]
 #[test]
 fn an_upgrade_adds_the_hook_for_a_cluster_that_was_labeled_with_kubectl() {

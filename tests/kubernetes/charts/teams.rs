@@ -68,6 +68,19 @@ impl Team {
         let delete = || self.home.kubectl.run(&["delete", kind, name, "--dry-run=server"], "").err;
         until(&format!("{kind} {name} is protected"), delete, |error| error.contains(advice));
     }
+
+    /// Runs the command in the refusal of a deletion, as a dry run.
+    fn runs_the_advice(&self, kind: &str, name: &str) {
+        let refusal = self.home.kubectl.run(&["delete", kind, name, "--dry-run=server"], "").err;
+        let command = refusal
+            .split('`')
+            .nth(1)
+            .and_then(|command| command.strip_prefix("kubectl "))
+            .expect(&refusal);
+        self.home
+            .kubectl
+            .must(&Vec::from_iter(command.split(' ').chain(["--dry-run=server"])), "");
+    }
 }
 
 #[tag(soak)]
@@ -110,6 +123,9 @@ fn a_namespace_administrator_manages_a_protected_cluster() {
     team.is_protected("etcdcluster", "demo", "first remove its label quorate.dev/protected");
     team.is_protected("namespace", team.home.kubectl.name(), "the EtcdCluster demo is protected");
     team.is_protected("crd", "etcdclusters.quorate.dev", "deletionProtection=false");
+    team.runs_the_advice("crd", "etcdclusters.quorate.dev");
+    team.runs_the_advice("etcdcluster", "demo");
+    team.runs_the_advice("namespace", team.home.kubectl.name());
     team.is_forbidden("admin", "delete etcdcluster demo", "");
     let collection =
         format!("/apis/quorate.dev/v1alpha1/namespaces/{}/etcdclusters", team.home.kubectl.name());
@@ -121,6 +137,7 @@ fn a_namespace_administrator_manages_a_protected_cluster() {
         .must(&["create", "priorityclass", team.home.kubectl.name()], "");
     team.home.kubectl.must(&["label", &class, "quorate.dev/protected=true"], "");
     team.is_protected("priorityclass", team.home.kubectl.name(), "first remove its label");
+    team.runs_the_advice("priorityclass", team.home.kubectl.name());
     team.home.kubectl.must(&["label", &class, "quorate.dev/protected-"], "");
     team.home.kubectl.must(&["delete", &class], "");
     let other = Namespace::create("quorate-other-team");
@@ -130,4 +147,5 @@ fn a_namespace_administrator_manages_a_protected_cluster() {
     team.is_allowed("admin", "delete etcdcluster demo", "");
 
     super::cluster_chart::assert_a_refused_uninstall_deletes_nothing();
+    super::cluster_chart::assert_a_failed_first_installation_can_be_repeated();
 }

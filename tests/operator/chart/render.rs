@@ -41,6 +41,22 @@ fn the_crds_match_the_types_and_have_the_keep_policy() {
 
 #[tag(go_tools)]
 #[test]
+fn common_metadata_reaches_every_object_and_overrides_nothing() {
+    let values = [
+        "commonLabels.team=a",
+        r"commonLabels.app\.kubernetes\.io/instance=other",
+        "commonAnnotations.cost=$1",
+    ];
+    for (key, object) in render(&tool("helm"), &values).unwrap() {
+        let metadata = &object["metadata"];
+        assert_eq!(metadata["labels"]["team"], "a", "{key:?}");
+        assert_eq!(metadata["annotations"]["cost"], "$1", "{key:?}");
+        assert_ne!(metadata["labels"]["app.kubernetes.io/instance"], "other", "{key:?}");
+    }
+}
+
+#[tag(go_tools)]
+#[test]
 fn the_crds_are_never_left_out_silently() {
     let links = output_text(&run("find".as_ref(), &["charts", "-type", "l"])).unwrap();
     assert_eq!(links, "", "Flux drops symbolic links");

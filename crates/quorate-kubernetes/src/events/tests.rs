@@ -4,9 +4,10 @@ use quorate_plan::{
     ClusterId, Decision, MemberId, MemberName, Operation, OperationKind, Step,
     status::{ClusterStatus, Condition, OperationStatus},
 };
+use quorate_reconciler::Outcome;
 
 use super::{
-    Kind, Outcome,
+    Kind,
     draft::{EventDraft, Reported},
 };
 

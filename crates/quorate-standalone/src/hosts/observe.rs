@@ -1,9 +1,6 @@
 //! Builds the observed state from the cluster state and the hosts' reports. Performs no I/O.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-};
+use std::{collections::BTreeSet, net::IpAddr};
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_etcd::{Credentials, OperatorCredentials, OperatorIdentity};

@@ -18,7 +18,7 @@ pub mod restore;
 pub mod setup;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fs,
     sync::{
         Arc,
