@@ -19,7 +19,7 @@ use super::{
     server::Server,
 };
 use crate::{
-    api_server::writes::USUAL_START,
+    api_server::{store_reader::StoreReader, writes::USUAL_START},
     controllers::backup::PodProgress,
     labels,
     render::{self, RenderContext, StoreTask, TaskOptions},
@@ -105,10 +105,10 @@ async fn check_store(
     }
 }
 
-/// A Pod that reads a store. Its name outlives a canceled call, so that the Pod can still be deleted.
+/// A Pod that reads a store. It outlives a canceled call, so that it can still be deleted.
 pub struct StorePod<'s> {
     server: &'s Server,
-    name: Option<String>,
+    pod: Option<StoreReader>,
     /// Whether the Pod's log shows its progress.
     logs_progress: bool,
     /// What the task needs in addition to its defaults.
@@ -118,7 +118,7 @@ pub struct StorePod<'s> {
 impl<'s> StorePod<'s> {
     /// Prepares a Pod, without creating it.
     pub fn new(server: &'s Server) -> Self {
-        Self { server, name: None, logs_progress: false, options: TaskOptions::default() }
+        Self { server, pod: None, logs_progress: false, options: TaskOptions::default() }
     }
 
     /// Creates the Pod, and waits until its container runs or has exited. Returns the Pod's name.
@@ -134,8 +134,8 @@ impl<'s> StorePod<'s> {
         self.logs_progress = matches!(task, StoreTask::Run { .. });
 
         let pod = self.render(cluster, task, store, template).await?;
-        let name = self.server.writer().create_backup_pod(&pod, template).await?.name_any();
-        self.name = Some(name.clone());
+        let created = StoreReader::start(&self.server.writer(), &pod, template).await?;
+        let name = self.pod.insert(created).name();
 
         self.wait_for_start(&name, on_progress).await?;
         Ok(name)
@@ -198,8 +198,8 @@ impl<'s> StorePod<'s> {
             }
 
             if self.logs_progress
-                && let Some(name) = &self.name
-                && let Some(line) = self.server.last_line(name, labels::BACKUP_CONTAINER).await
+                && let Some(pod) = &self.pod
+                && let Some(line) = self.server.last_line(&pod.name(), labels::BACKUP_CONTAINER).await
                 && let Some(note) = line.strip_prefix(NOTE)
             {
                 on_progress(note.to_owned());
@@ -211,18 +211,18 @@ impl<'s> StorePod<'s> {
 
     /// Returns the progress of the Pod. Fails if it was deleted or has ended without a result.
     pub async fn progress(&self) -> Result<PodProgress, AdminError> {
-        let name = self.name.as_deref().unwrap_or_default();
-        let pod = self.server.writer().pod(&self.server.namespace, name).await?;
-        let pod = pod.ok_or_else(|| AdminError::Failed(self.describe_failure("it was deleted")))?;
+        let Some(pod) = &self.pod else {
+            return Err(AdminError::Failed(self.describe_failure("it was not created")));
+        };
 
-        match self.server.writer().explained_progress(&pod).await {
+        match pod.progress(&self.server.writer()).await? {
             PodProgress::Lost(reason) => Err(AdminError::Failed(self.describe_failure(&reason))),
             progress => Ok(progress),
         }
     }
 
     fn describe_failure(&self, reason: &str) -> String {
-        let name = self.name.as_deref().unwrap_or_default();
+        let name = self.pod.as_ref().map(StoreReader::name).unwrap_or_default();
         format!("Pod {name} cannot read the backup store: {reason}")
     }
 
@@ -251,15 +251,9 @@ impl<'s> StorePod<'s> {
 
     /// Deletes the Pod. A failure is only reported, because the operator deletes the Pod later.
     pub async fn delete(self, warn: &dyn Fn(&str)) {
-        let Some(name) = self.name else {
-            return;
-        };
-
-        let mut pod = Pod::default();
-        pod.metadata.name = Some(name);
-        pod.metadata.namespace = Some(self.server.namespace.clone());
-
-        if let Err(error) = self.server.writer().delete_of_backups(&pod).await {
+        if let Some(pod) = self.pod
+            && let Err(error) = pod.delete(&self.server.writer()).await
+        {
             warn(&error.to_string());
         }
     }

@@ -3,5 +3,6 @@
 pub mod client;
 pub(crate) mod cluster;
 pub(crate) mod patch;
+pub(crate) mod store_reader;
 pub(crate) mod terminating_namespaces;
 pub(crate) mod writes;

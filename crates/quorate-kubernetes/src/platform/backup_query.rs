@@ -21,8 +21,8 @@ use tracing::warn;
 
 use super::formed::formed;
 use crate::{
-    api_server::cluster::ClusterObjects,
-    cache::{partial_types::Pod, pod_progress::PodProgress},
+    api_server::{cluster::ClusterObjects, store_reader::StoreReader},
+    cache::pod_progress::PodProgress,
     labels,
     render::{self, RenderContext},
 };
@@ -36,7 +36,7 @@ const EXIT_REFUSED: i32 = 3;
 pub(super) struct BackupQuery {
     /// The fingerprint of the spec and the restore request that the question is about.
     subject: String,
-    pod: Option<Pod>,
+    pod: Option<StoreReader>,
     failure: Option<(Instant, String)>,
     /// Whether the last Pod that ended has refused the restore.
     pub is_refused: bool,
@@ -95,33 +95,24 @@ impl BackupQuery {
             return Err(reason.clone());
         }
 
-        if self.pod.is_none() {
-            let created = asker.create_pod(question).await;
-            self.pod = Some(created.map_err(|error| self.fail(&error))?);
-        }
-
         let objects = asker.objects;
-        let (name, uid) = self.pod.as_ref().map(|pod| (pod.name_any(), pod.uid())).unwrap_or_default();
-        let pod = objects
-            .writer
-            .pod(&objects.namespace, &name)
-            .await
-            .map_err(|error| error.to_string())?;
-
-        let progress = match pod.filter(|pod| pod.uid() == uid) {
-            Some(pod) => Some(objects.writer.explained_progress(&pod).await),
-            None => None,
-        };
-        let is_refused = matches!(progress, Some(PodProgress::Exited { code: EXIT_REFUSED, .. }));
-        let answer = match progress {
-            Some(PodProgress::Starts(reason)) => return Err(self.describe(&format!("Pod {name}: {reason}"))),
-            Some(PodProgress::Runs) => {
-                return Err(self.describe(&format!("Pod {name} is reading the store")));
+        let pod = match &self.pod {
+            Some(pod) => pod,
+            None => {
+                let created = asker.create_pod(question).await.map_err(|error| self.fail(&error))?;
+                self.pod.insert(created)
             }
-            Some(PodProgress::Exited { code: 0, message }) => Ok(message),
-            Some(PodProgress::Exited { message, .. }) if is_refused => Err(format!("{REFUSED}{message}")),
-            Some(PodProgress::Exited { message, .. } | PodProgress::Lost(message)) => Err(message),
-            None => Err(format!("Pod {name} was deleted")),
+        };
+        let name = pod.name();
+        let progress = pod.progress(&objects.writer).await.map_err(|error| error.to_string())?;
+
+        let is_refused = matches!(progress, PodProgress::Exited { code: EXIT_REFUSED, .. });
+        let answer = match progress {
+            PodProgress::Starts(reason) => return Err(self.describe(&format!("Pod {name}: {reason}"))),
+            PodProgress::Runs => return Err(self.describe(&format!("Pod {name} is reading the store"))),
+            PodProgress::Exited { code: 0, message } => Ok(message),
+            PodProgress::Exited { message, .. } if is_refused => Err(format!("{REFUSED}{message}")),
+            PodProgress::Exited { message, .. } | PodProgress::Lost(message) => Err(message),
         };
 
         self.is_refused = is_refused;
@@ -131,7 +122,7 @@ impl BackupQuery {
 
     pub(crate) async fn delete_pod(&mut self, objects: &ClusterObjects) {
         if let Some(pod) = self.pod.take()
-            && let Err(error) = objects.writer.delete_of_backups(&pod).await
+            && let Err(error) = pod.delete(&objects.writer).await
         {
             warn!(%error, "failed to delete the Pod that read the backup store");
         }
@@ -154,7 +145,7 @@ impl BackupQuery {
 }
 
 impl QueryContext<'_> {
-    async fn create_pod(&self, question: Question) -> Result<Pod, String> {
+    async fn create_pod(&self, question: Question) -> Result<StoreReader, String> {
         let cluster = self.cluster;
 
         // The Pod runs before any member exists, and needs only the image and the Pod template.
@@ -170,9 +161,7 @@ impl QueryContext<'_> {
         }
 
         let (pod, template) = render::credentials_pod(&member, question, &self.context)?;
-        self.objects
-            .writer
-            .create_backup_pod(&pod, Some(&template))
+        StoreReader::start(&self.objects.writer, &pod, Some(&template))
             .await
             .map_err(|error| error.to_string())
     }
