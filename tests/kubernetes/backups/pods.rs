@@ -65,3 +65,14 @@ fn a_cluster_with_a_failing_condition_keeps_repairing_its_secrets() {
         until("the Secret is recreated", || secret(&namespace, "demo-client").is_some(), |exists| *exists);
     }
 }
+
+#[tag(gate)]
+#[test]
+fn a_new_cluster_names_the_missing_secret_of_its_store() {
+    let namespace = TestNamespace::new("quorate-store-typo");
+    namespace.apply_spec(
+        "demo",
+        "size: 3\nbootstrap: {from: {store: {url: 's3://backups/x', secretName: mistyped}}}",
+    );
+    crate::helpers::wait_for(&namespace, "Ready", &["mistyped"]);
+}
