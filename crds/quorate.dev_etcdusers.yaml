@@ -141,9 +141,29 @@ spec:
                 - message: password.file is not supported on Kubernetes; use password.secretName
                   rule: "!has(self.file)"
               secret:
-                description: Name and keys of the Secret with the user's credentials.
+                description: Name, keys and metadata of the Secret with the user's credentials.
                 nullable: true
                 properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: >-
+                      Annotations to add to the Secret, for example for a tool that copies it to
+                      other namespaces. They take precedence over the cluster's spec.commonMetadata.
+                      Kubernetes only.
+                    maxProperties: 64
+                    nullable: true
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        a key must be 1 to 63 letters, digits, dashes, underscores or dots after an
+                        optional DNS prefix, such as team or example.com/team
+                      rule: >-
+                        self.all(key,
+                        key.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?$'))
+                    - message: keys that begin with quorate.dev/ are reserved for Quorate
+                      rule: self.all(key, !key.startsWith('quorate.dev/'))
                   keys:
                     additionalProperties:
                       maxLength: 253
@@ -165,6 +185,31 @@ spec:
                         self.all(a, self.exists_one(b, self[b] == self[a]) && (self[a] in self ||
                         !(self[a] in ['ca.crt', 'tls.crt', 'tls.key', 'endpoints', 'hosts', 'username',
                         'password'])))
+                  labels:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: >-
+                      Labels to add to the Secret. They take precedence over the cluster's
+                      spec.commonMetadata. Kubernetes only.
+                    maxProperties: 64
+                    nullable: true
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        a key must be 1 to 63 letters, digits, dashes, underscores or dots after an
+                        optional DNS prefix, such as team or example.com/team
+                      rule: >-
+                        self.all(key,
+                        key.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?$'))
+                    - message: keys that begin with quorate.dev/ are reserved for Quorate
+                      rule: self.all(key, !key.startsWith('quorate.dev/'))
+                    - message: >-
+                        the value of a label must be at most 63 letters, digits, dashes, underscores or
+                        dots, and begin and end with a letter or digit
+                      rule: >-
+                        self.all(key,
+                        self[key].matches('^([A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?)?$'))
                   name:
                     description: >-
                       Name of the Secret. Defaults to <name>-etcd. If you change the name, the

@@ -402,9 +402,13 @@ spec:
     # Without their PriorityClass, member Pods cannot be recreated. It has no namespace in which to find its cluster.
     - {operations: [DELETE], apiGroups: [scheduling.k8s.io], apiVersions: ["*"], resources: [priorityclasses]}
   validations:
-  - expression: "false"
+  - expression: 'request.kind.kind != "EtcdCluster" || oldObject.?status.?empty.orValue(false) && !oldObject.metadata.?annotations.orValue({}).exists(key, key in ["quorate.dev/formed", "quorate.dev/join"])'
     reason: Forbidden
-    message: the object is protected; to delete it, first remove its label quorate.dev/protected
+    messageExpression: '"the object is protected; to delete it, first remove its label quorate.dev/protected with " + "`kubectl label etcdcluster " + oldObject.metadata.name + " -n " + oldObject.metadata.namespace + " quorate.dev/protected-`"'
+  - expression: request.kind.kind != "PriorityClass"
+    reason: Forbidden
+    messageExpression: '"the object is protected; to delete it, first remove its label with `kubectl label priorityclass " + oldObject.metadata.name
+      + " quorate.dev/protected-`"'
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -423,10 +427,11 @@ spec:
     resourceRules:
     - {operations: [DELETE], apiGroups: ["*"], apiVersions: ["*"], resources: ["*"], scope: Namespaced}
   validations:
-  - expression: oldObject.metadata.labels["quorate.dev/protected-with"] != params.metadata.name
+  - expression: 'oldObject.metadata.labels["quorate.dev/protected-with"] != params.metadata.name || params.?status.?empty.orValue(false) && !params.metadata.?annotations.orValue({}).exists(key, key in ["quorate.dev/formed", "quorate.dev/join"])'
     reason: Forbidden
-    messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; first remove its label quorate.dev/protected, or to delete only
-      this object, remove the object''s label quorate.dev/protected-with"'
+    messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; first run " + "`kubectl label etcdcluster " + params.metadata.name + " -n " + params.metadata.namespace + " quorate.dev/protected-`"
+      + ", or to delete only this object, run `kubectl label " + request.resource.resource + " " + oldObject.metadata.name + " -n "
+      + params.metadata.namespace + " quorate.dev/protected-with-`"'
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -447,7 +452,7 @@ spec:
   validations:
   - expression: "false"
     reason: Forbidden
-    messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; to delete the namespace, first remove its label quorate.dev/protected"'
+    messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; to delete the namespace, first run " + "`kubectl label etcdcluster " + params.metadata.name + " -n " + params.metadata.namespace + " quorate.dev/protected-`"'
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -469,7 +474,8 @@ spec:
   validations:
   - expression: "false"
     reason: Forbidden
-    message: deleting this CRD would delete all of its objects; first uninstall Quorate's operator, or set deletionProtection=false in its chart
+    message: deleting this CRD would delete all of its objects; first uninstall Quorate's operator, or set deletionProtection=false in its chart;
+      if that release is gone, run `kubectl delete validatingadmissionpolicybinding quorate-crds.quorate-system`
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -499,6 +505,8 @@ spec:
   paramRef:
     selector: {matchLabels: {quorate.dev/protected: "true"}}
     parameterNotFoundAction: Allow
+  matchResources:
+    namespaceSelector: {matchExpressions: [{key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system]}]}
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -515,6 +523,8 @@ spec:
   paramRef:
     selector: {matchLabels: {quorate.dev/protected: "true"}}
     parameterNotFoundAction: Allow
+  matchResources:
+    namespaceSelector: {matchExpressions: [{key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system]}]}
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1

@@ -110,6 +110,22 @@ fn the_pods_inherit_the_identity_and_the_nodes_of_the_members_but_not_their_prio
 }
 
 #[test]
+fn a_handwritten_backup_without_a_template_gets_that_of_the_cluster() {
+    let cluster = restored("store: {url: s3://a}, podTemplate: {spec: {nodeSelector: {pool: backups}}}", 0);
+    let (policy, member) = (cluster.spec.backup.as_ref(), member("{size: 3}"));
+    let selector = |template: Option<Value>| {
+        let mut backup = render::scheduled_backup(&cluster, policy.unwrap(), Timestamp::UNIX_EPOCH);
+        backup.spec.pod_template = template;
+        let (status, lineage) = (cluster.status.as_ref(), render::lineage(&cluster));
+        let pod =
+            render::backup_pod_with_lineage(&backup, status, lineage, policy, &[&member], &render_context());
+        json!(pod.unwrap().unwrap())["spec"]["nodeSelector"].clone()
+    };
+    assert_eq!(selector(None), json!({"pool": "backups"}));
+    assert_eq!(selector(Some(json!({"spec": {"nodeSelector": {"zone": "a"}}}))), json!({"zone": "a"}));
+}
+
+#[test]
 fn a_template_cannot_change_the_labels_that_select_the_pods() {
     let with_labels = |entries: &str| {
         restored(&format!("store: {{url: s3://a}}, podTemplate: {{metadata: {{labels: {{{entries}}}}}}}"), 0)

@@ -563,6 +563,61 @@ spec:
                     a migration keeps the data of the source cluster; remove adopt and from, or
                     remove join
                   rule: "!has(self.join) || !has(self.from) && !(has(self.adopt) && self.adopt)"
+              commonMetadata:
+                description: >-
+                  Labels and annotations for every object that Quorate creates for the cluster,
+                  including its Pods, PVCs, Services, Secrets and backups. An entry in a template,
+                  such as podTemplate, takes precedence. Changing this field does not restart
+                  members. Kubernetes only.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Annotations to add to each object. At most 64.
+                    maxProperties: 64
+                    nullable: true
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        a key must be 1 to 63 letters, digits, dashes, underscores or dots after an
+                        optional DNS prefix, such as team or example.com/team
+                      rule: >-
+                        self.all(key,
+                        key.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?$'))
+                    - message: keys that begin with quorate.dev/ are reserved for Quorate
+                      rule: self.all(key, !key.startsWith('quorate.dev/'))
+                  labels:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Labels to add to each object. At most 64.
+                    maxProperties: 64
+                    nullable: true
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        a key must be 1 to 63 letters, digits, dashes, underscores or dots after an
+                        optional DNS prefix, such as team or example.com/team
+                      rule: >-
+                        self.all(key,
+                        key.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?$'))
+                    - message: keys that begin with quorate.dev/ are reserved for Quorate
+                      rule: self.all(key, !key.startsWith('quorate.dev/'))
+                    - message: >-
+                        the value of a label must be at most 63 letters, digits, dashes, underscores or
+                        dots, and begin and end with a letter or digit
+                      rule: >-
+                        self.all(key,
+                        self[key].matches('^([A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?)?$'))
+                    - message: >-
+                        the labels app.kubernetes.io/name, app.kubernetes.io/instance and
+                        app.kubernetes.io/managed-by are reserved for Quorate
+                      rule: >-
+                        self.all(key, !(key in ['app.kubernetes.io/name', 'app.kubernetes.io/instance',
+                        'app.kubernetes.io/managed-by']))
+                type: object
               deletionPolicy:
                 description: >-
                   Controls what happens to the members' PVCs, and to the Secrets with the CAs and
@@ -614,14 +669,16 @@ spec:
                   electionTimeout:
                     description: >-
                       How long a member waits without a heartbeat before it starts an election, in
-                      milliseconds. Must be at least five times heartbeatInterval and at most 50000.
+                      milliseconds. Must be at least five times heartbeatInterval, and from 100 to 50000.
                       Defaults to 1000.
                     format: int64
                     nullable: true
                     type: integer
                     x-kubernetes-validations:
-                    - message: use 1 to 50000 milliseconds; etcd's default is 1000
+                    - message: use 100 to 50000 milliseconds; etcd's default is 1000
                       rule: self >= 1 && self <= 50000
+                    - message: "the unit is milliseconds, not seconds: use 100 to 50000 milliseconds; etcd's default is 1000"
+                      rule: self >= 100
                   extraArgs:
                     additionalProperties:
                       maxLength: 4096
@@ -699,8 +756,10 @@ spec:
                     nullable: true
                     type: integer
                     x-kubernetes-validations:
-                    - message: use at least 1 millisecond; etcd's default is 100
+                    - message: use at least 10 milliseconds; etcd's default is 100
                       rule: self >= 1
+                    - message: "the unit is milliseconds, not seconds: use at least 10 milliseconds; etcd's default is 100"
+                      rule: self >= 10
                   initialCorruptionCheck:
                     description: >-
                       Whether a member compares its data with its peers before it starts serving, and
@@ -831,6 +890,23 @@ spec:
                     x-kubernetes-validations:
                     - message: use Automatic or Never
                       rule: self in ['Automatic', 'Never']
+                  defragmentSchedule:
+                    description: >-
+                      Limits routine defragmentation to the hour that follows each scheduled time,
+                      such as "0 3 * * *". The syntax is that of spec.backup.schedule. A member whose
+                      database file has reached 90% of the quota does not wait. If unset, members are
+                      defragmented at any time.
+                    maxLength: 100
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: >-
+                        use five fields (minute, hour, day of month, month and day of week), such as 0
+                        3 * * *, or a macro such as @daily; a time zone goes first, as in
+                        CRON_TZ=Europe/Berlin 0 3 * * *
+                      rule: >-
+                        self.matches('^((CRON_)?TZ=[0-9A-Za-z_/+-]+
+                        +)?(@yearly|@annually|@monthly|@weekly|@daily|@midnight|@hourly|[0-9A-Za-z*,/?#-]+( +[0-9A-Za-z*,/?#-]+){4})$')
                   makeSpace:
                     description: "Controls recovery from the NOSPACE alarm: Automatic (the default) or Never. With Automatic, Quorate compacts the history beyond autoCompactionRetention, defragments the members and disarms the alarm. Keys are never deleted."
                     maxLength: 16
@@ -1704,6 +1780,9 @@ spec:
                     nullable: true
                     type: string
                 type: object
+              empty:
+                description: "Whether the cluster is known to have no data: it has not formed, has found no volumes of a former cluster, and has begun no migration. Deletion protection does not apply to such a cluster."
+                type: boolean
               join:
                 description: >-
                   The state of the migration. Absent unless the cluster was migrated from an
@@ -1861,6 +1940,12 @@ spec:
                       type: string
                   type: object
                 type: array
+              nextDefragmentation:
+                description: >-
+                  When a defragmentation that waits for spec.maintenance.defragmentSchedule will
+                  begin. Absent if none waits.
+                nullable: true
+                type: string
               observedGeneration:
                 description: The generation of the spec that this status describes.
                 format: int64
