@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use crate::{etcd::Binary, ports::PortRange, slow::Fault, workstation};
 
 /// TLS has its own tests. The other tests disable it, so that their clients need no certificates.
-const TLS_DISABLED: &str = "tls: {peer: {mode: Disabled}, client: {mode: Disabled}}";
+pub const TLS_DISABLED: &str = "tls: {peer: {mode: Disabled}, client: {mode: Disabled}}";
 
 /// A cluster under `quorate up`. Everything is killed and deleted when it is dropped.
 pub struct Up {

@@ -10,7 +10,7 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,
     output::assert_contains_all,
-    up::{Up, quorate_path},
+    up::{TLS_DISABLED, Up, quorate_path},
     users,
 };
 
@@ -23,7 +23,8 @@ fn up_lists_the_edits_that_a_manifest_would_undo_and_asks() {
     let copy = up.dir().join("cluster.yaml");
     let original = tempfile::NamedTempFile::new().unwrap();
     fs::copy(&copy, &original).unwrap();
-    up.apply("backup: {store: {url: 'file:///backups'}, schedule: '@daily'}", &users::many(1));
+    let backup = "backup: {store: {url: 'file:///backups'}, schedule: '@daily'}";
+    up.apply(&format!("{TLS_DISABLED}, {backup}"), &users::many(1));
     let edited = fs::read_to_string(&copy).unwrap();
 
     // Without a usable etcd, the command ends as soon as it has accepted the manifest.

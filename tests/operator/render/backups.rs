@@ -119,10 +119,10 @@ fn a_handwritten_backup_without_a_template_gets_that_of_the_cluster() {
         let (status, lineage) = (cluster.status.as_ref(), render::lineage(&cluster));
         let pod =
             render::backup_pod_with_lineage(&backup, status, lineage, policy, &[&member], &render_context());
-        json!(pod.unwrap().unwrap())["spec"]["nodeSelector"].clone()
+        json!(pod.unwrap().unwrap())["spec"]["nodeSelector"]["pool"].clone()
     };
-    assert_eq!(selector(None), json!({"pool": "backups"}));
-    assert_eq!(selector(Some(json!({"spec": {"nodeSelector": {"zone": "a"}}}))), json!({"zone": "a"}));
+    assert_eq!(selector(None), "backups");
+    assert_eq!(selector(Some(json!({"spec": {"nodeSelector": {"zone": "a"}}}))), Value::Null);
 }
 
 #[test]

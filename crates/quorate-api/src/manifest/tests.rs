@@ -119,7 +119,7 @@ fn errors_name_the_field_and_its_position() {
         ),
         (
             spec("{size: 3, sise: 3}"),
-            "line 4, column 17: spec.sise is not a field of an EtcdCluster: correct or remove it; valid fields are asleep, auth, backup, bootstrap, deletionPolicy, drainPolicy, etcd, image, imagePullPolicy, maintenance, paused, podTemplate, services, size, storage, tls, version",
+            "line 4, column 17: spec.sise is not a field of an EtcdCluster: correct or remove it; valid fields are asleep, auth, backup, bootstrap, commonMetadata, deletionPolicy, drainPolicy, etcd, image, imagePullPolicy, maintenance, paused, podTemplate, services, size, storage, tls, version",
         ),
         (spec("{size: 3, etcd: {snapshots: 3}}"), "spec.etcd.snapshots is not a field"),
         (

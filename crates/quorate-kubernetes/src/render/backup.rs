@@ -12,7 +12,7 @@ use quorate_plan::{ClusterId, Scheme, Side, status::ClusterStatus, transport::Li
 use serde_json::{Map, Value, json};
 
 use super::{
-    ImagePull, RenderContext, common_metadata, merge, meta,
+    ImagePull, RenderContext, common_metadata, hash, merge, meta,
     names::{BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME},
     peer_domain,
     pod::{binary_volume, container_security_context, etcd_path, guard, literal, pod_security_context},
@@ -159,7 +159,7 @@ pub fn recorder(
     let container = json!({"name": labels::BACKUP_CONTAINER, "readinessProbe": probe});
     merge::merge(&mut pod, &json!({"spec": {"containers": [container]}}));
 
-    let fingerprint = meta::fingerprint(&(&pod, template));
+    let fingerprint = hash::fingerprint(&(&pod, template));
     // Not part of the fingerprint, so that no change of the status restarts the recorder.
     request_scratch_space(&mut pod, status, template);
     add_digest_key(&mut pod, &name, Some(policy));
@@ -177,7 +177,7 @@ pub fn recorder(
         "spec": {"restartPolicy": "Always"},
     });
     if let Some(recipients) = policy.recipients() {
-        let annotations = json!({pod::RECIPIENTS: meta::fingerprint(&recipients)});
+        let annotations = json!({pod::RECIPIENTS: hash::fingerprint(&recipients)});
         merge::merge(&mut base, &json!({"metadata": {"annotations": annotations}}));
     }
 
@@ -578,6 +578,6 @@ pub fn scheduled_backup(cluster: &EtcdCluster, policy: &BackupPolicy, due: Times
     let mut backup = EtcdBackup::new(&format!("{name}-{}", due.strftime("%Y%m%d-%H%M")), spec);
     backup.metadata = meta::for_cluster(backup.name_any(), cluster);
     backup.labels_mut().insert(labels::SCHEDULED.to_owned(), "true".to_owned());
-    meta::set_fingerprint(&mut backup.metadata, meta::fingerprint(&backup.spec));
+    meta::set_fingerprint(&mut backup.metadata, hash::fingerprint(&backup.spec));
     backup
 }

@@ -8,7 +8,7 @@ use kube::ResourceExt;
 use quorate_api::EtcdCluster;
 use quorate_plan as plan;
 
-use super::meta;
+use super::{hash, meta};
 use crate::labels;
 
 /// Renders the PodDisruptionBudget of a cluster that currently has `voters` voting members.
@@ -52,8 +52,8 @@ fn budget_with_minimum(cluster: &EtcdCluster, available: usize) -> PodDisruption
     };
 
     let fingerprint = match &metadata.annotations {
-        Some(annotations) => meta::fingerprint(&(&metadata.labels, annotations, &spec)),
-        None => meta::fingerprint(&(&metadata.labels, &spec)),
+        Some(annotations) => hash::fingerprint(&(&metadata.labels, annotations, &spec)),
+        None => hash::fingerprint(&(&metadata.labels, &spec)),
     };
     meta::set_fingerprint(&mut metadata, fingerprint);
     PodDisruptionBudget { metadata, spec: Some(spec), status: None }

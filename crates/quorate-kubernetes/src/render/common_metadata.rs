@@ -10,7 +10,7 @@ use quorate_api::{CommonMetadata, EtcdCluster};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::meta;
+use super::hash;
 use crate::labels::COMMON_METADATA;
 
 type Entries = BTreeMap<String, String>;
@@ -64,7 +64,7 @@ pub(crate) fn record(common: &CommonMetadata) -> Option<String> {
     let record = Record {
         labels: common.labels.keys().cloned().collect(),
         annotations: common.annotations.keys().cloned().collect(),
-        fingerprint: meta::fingerprint(common),
+        fingerprint: hash::fingerprint(common),
     };
     Some(json!(record).to_string())
 }

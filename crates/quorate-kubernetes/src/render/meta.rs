@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::{Resource, ResourceExt};
 use quorate_api::{EtcdCluster, EtcdMember};
-use serde::Serialize;
-use serde_json::Value;
 
 use super::common_metadata;
 use crate::labels;
@@ -98,14 +96,6 @@ pub(crate) fn owners_to_wait(member: &EtcdMember) -> Option<Vec<OwnerReference>>
     Some(owners)
 }
 
-/// Hashes a value for the annotation [`labels::FINGERPRINT`]. The result does not depend on the machine, the
-/// Quorate version or the order of object fields.
-pub fn fingerprint(value: &impl Serialize) -> String {
-    let mut hash = Fnv(0xcbf2_9ce4_8422_2325);
-    hash.value(&serde_json::to_value(value).unwrap_or_default());
-    format!("{:016x}", hash.0)
-}
-
 /// Stores a fingerprint in an object's annotations.
 pub(super) fn set_fingerprint(meta: &mut ObjectMeta, fingerprint: String) {
     meta.annotations
@@ -113,45 +103,9 @@ pub(super) fn set_fingerprint(meta: &mut ObjectMeta, fingerprint: String) {
         .insert(labels::FINGERPRINT.to_owned(), fingerprint);
 }
 
-/// The FNV-1a hash. It is simple and, unlike the standard library's hashers, stable across releases.
-struct Fnv(u64);
-
-impl Fnv {
-    fn bytes(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-        }
-    }
-
-    fn value(&mut self, value: &Value) {
-        match value {
-            Value::Object(fields) => {
-                let sorted: BTreeMap<_, _> = fields.iter().collect();
-                self.bytes(b"{");
-                for (name, field) in sorted {
-                    self.bytes(name.as_bytes());
-                    self.bytes(b":");
-                    self.value(field);
-                }
-                self.bytes(b"}");
-            }
-            Value::Array(items) => {
-                self.bytes(b"[");
-                for item in items {
-                    self.value(item);
-                    self.bytes(b",");
-                }
-                self.bytes(b"]");
-            }
-            // JSON quoting and escaping keep a string distinct from the surrounding delimiters.
-            scalar => self.bytes(scalar.to_string().as_bytes()),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -167,23 +121,5 @@ mod tests {
         assert_eq!(owners(&[other.clone(), owner("c", false)]), Some(json!([other, owner("c", true)])));
         assert_eq!(owners(&[owner("c", true)]), None);
         assert_eq!(owners(&[other]), None);
-    }
-
-    #[test]
-    fn the_fingerprint_is_stable() {
-        // Changing this value would update or recreate every object of every cluster.
-        assert_eq!(fingerprint(&json!({"a": 1, "b": [true, null, "x"]})), "8f80bda78b8c4e28");
-        let values = [
-            json!({}),
-            json!([]),
-            json!(null),
-            json!("null"),
-            json!({"a": "b:c"}),
-            json!({"a": {"b": "c"}}),
-            json!([[1], 2]),
-            json!([1, [2]]),
-        ];
-        let hashes: std::collections::BTreeSet<_> = values.iter().map(fingerprint).collect();
-        assert_eq!(hashes.len(), values.len());
     }
 }

@@ -17,7 +17,7 @@ use quorate_plan::{MemberName, PeerDomain, Scheme, Side, Transport, transport::L
 use serde_json::{Value, json};
 
 use super::{
-    ImagePull, RenderContext,
+    ImagePull, RenderContext, hash,
     in_place::{InPlaceFields, fingerprinted_part},
     merge, meta,
     names::{
@@ -149,7 +149,7 @@ pub fn pod_fingerprint(member: &EtcdMember) -> String {
         fields.insert("transport".to_owned(), json!(spec.transport));
     }
 
-    meta::fingerprint(&value)
+    hash::fingerprint(&value)
 }
 
 /// Renders the Pod before the user's template is merged into it.

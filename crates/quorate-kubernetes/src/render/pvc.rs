@@ -12,7 +12,7 @@ use quorate_api::{
 };
 use quorate_plan::Transport;
 
-use super::meta;
+use super::{hash, meta};
 use crate::labels;
 
 /// Renders a member's PVC, which has the member's name. Returns `None` if the member uses an emptyDir.
@@ -69,7 +69,7 @@ pub(crate) fn pvc_metadata(storage: Option<&Storage>) -> Option<ClaimMetadata> {
         entries.retain(|name, _| !name.starts_with("quorate.dev/"));
     }
 
-    let fingerprint = meta::fingerprint(&user_metadata);
+    let fingerprint = hash::fingerprint(&user_metadata);
     user_metadata.annotations.insert(labels::FINGERPRINT.to_owned(), fingerprint);
     Some(user_metadata)
 }

@@ -8,7 +8,7 @@ use quorate_api::{CommonMetadata, EtcdCluster, EtcdMember, EtcdUser};
 use quorate_member::guard::protocol::{CLIENT_PORT, CLIENT_TLS_PORT};
 use quorate_plan::{Scheme, Side, transport::Listen};
 
-use super::{common_metadata, meta};
+use super::{common_metadata, hash, meta};
 use crate::labels;
 
 /// The contents of a Secret, by entry name.
@@ -36,7 +36,7 @@ pub fn login_secret(cluster: &EtcdCluster, name: String, data: SecretData) -> Se
 
 /// Renders the copy of a Secret that a new cluster sets aside. Each version of the Secret has a copy with another name.
 pub(crate) fn former_secret(cluster: &EtcdCluster, secret: &Secret) -> Secret {
-    let mut suffix = meta::fingerprint(&(secret.uid(), secret.resource_version()));
+    let mut suffix = hash::fingerprint(&(secret.uid(), secret.resource_version()));
     suffix.truncate(8);
 
     let mut metadata = ObjectMeta {

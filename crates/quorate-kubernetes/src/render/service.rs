@@ -10,7 +10,7 @@ use quorate_member::guard::protocol::{CLIENT_PORT, CLIENT_TLS_PORT, PEER_PORT};
 use quorate_plan::{Scheme, transport::Listen};
 use serde_json::Value;
 
-use super::{merge, meta, names, reserved, template};
+use super::{hash, merge, meta, names, reserved, template};
 use crate::{
     error::{RenderError, Template},
     labels,
@@ -97,7 +97,7 @@ fn mark(service: &mut Service) {
     }
 
     let meta = &service.metadata;
-    let fingerprint = meta::fingerprint(&(&meta.labels, &meta.annotations, &service.spec));
+    let fingerprint = hash::fingerprint(&(&meta.labels, &meta.annotations, &service.spec));
     meta::set_fingerprint(&mut service.metadata, fingerprint);
 }
 

@@ -7,7 +7,7 @@ use k8s_openapi::{
 };
 use kube::ResourceExt;
 
-use super::{meta, names::BACKUPS, placement::NODE};
+use super::{hash, meta, names::BACKUPS, placement::NODE};
 use crate::labels;
 
 /// Returns the PVC of the backup store that a Pod mounts.
@@ -19,7 +19,7 @@ pub(crate) fn store_claim(pod: &Pod) -> Option<&str> {
 
 /// Returns the value of [`labels::STORE`] for a PVC.
 pub(crate) fn store_label(claim: &str) -> String {
-    meta::fingerprint(&claim)
+    hash::fingerprint(&claim)
 }
 
 /// Labels a Pod as a user of the store in `claim`. With `on_one_node`, the Pod also requires the node of the other users.
