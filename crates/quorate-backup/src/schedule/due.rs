@@ -43,6 +43,8 @@ pub struct FailedBackup {
     pub failures: u32,
     /// Whether the settings may have been corrected since.
     pub is_outdated: bool,
+    /// Whether it was an interim backup.
+    pub is_interim: bool,
 }
 
 /// A backup to take now. Its time does not depend on the present, so it can name the backup.
@@ -56,6 +58,8 @@ pub enum DueBackup {
         since: Timestamp,
         /// See [`FailedBackup::failures`].
         failures: u32,
+        /// See [`FailedBackup::is_interim`].
+        is_interim: bool,
     },
     /// A backup without which a restore would fail.
     Repair,
@@ -83,16 +87,15 @@ impl ScheduleInputs {
             && let Some(since) = failed.retry_time()
             && since <= now
         {
-            // Corrected settings get retries of their own.
-            let failures = if failed.is_outdated { 0 } else { failed.failures };
-            return Some(DueBackup::Retry { since, failures });
+            return Some(failed.retry(since));
         }
 
         if self.needs_repair() {
             return Some(DueBackup::Repair);
         }
         if self.needs_interim(now) {
-            return Some(DueBackup::Interim);
+            // An interim backup is not kept, so it must not take the place of a scheduled backup that has failed.
+            return Some(self.failed.map_or(DueBackup::Interim, |failed| failed.retry(failed.at)));
         }
 
         self.due_extra(now)
@@ -128,7 +131,20 @@ impl ScheduleInputs {
     }
 }
 
+impl DueBackup {
+    /// Returns whether the next backup supersedes this one.
+    pub fn is_interim(self) -> bool {
+        matches!(self, Self::Interim | Self::Retry { is_interim: true, .. })
+    }
+}
+
 impl FailedBackup {
+    fn retry(self, since: Timestamp) -> DueBackup {
+        // Corrected settings get retries of their own.
+        let failures = if self.is_outdated { 0 } else { self.failures };
+        DueBackup::Retry { since, failures, is_interim: self.is_interim }
+    }
+
     /// Returns `None` if the retries are used up. Corrected settings are tried at once even then.
     fn retry_time(self) -> Option<Timestamp> {
         if self.is_outdated {
@@ -164,7 +180,7 @@ mod tests {
     }
 
     fn failed(seconds_ago: i64, failures: u32, is_outdated: bool) -> ScheduleInputs {
-        let failed = FailedBackup { at: at(NOW - seconds_ago), failures, is_outdated };
+        let failed = FailedBackup { at: at(NOW - seconds_ago), failures, is_outdated, is_interim: false };
         ScheduleInputs { failed: Some(failed), ..idle() }
     }
 
@@ -193,7 +209,8 @@ mod tests {
     fn the_most_urgent_backup_is_due() {
         let on_time = |facts| ScheduleInputs { scheduled: Some(at(NOW)), ..facts };
         let downgrading = |facts| ScheduleInputs { is_downgrading: true, ..facts };
-        let retry = |second, failures| Some(DueBackup::Retry { since: at(second), failures });
+        let retry =
+            |second, failures| Some(DueBackup::Retry { since: at(second), failures, is_interim: false });
         let scheduled = Some(DueBackup::Scheduled(at(NOW)));
         let repair = Some(DueBackup::Repair);
         let extra = Some(DueBackup::Extra { since: at(300), keep: KEEP });
@@ -222,6 +239,19 @@ mod tests {
             ("no changes are recorded", ScheduleInputs { backlog: None, ..long_log() }, None),
         ] {
             assert_eq!(facts.due(at(NOW)), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn another_attempt_at_a_backup_has_the_same_kind() {
+        for is_interim in [false, true] {
+            // The retry is due, is not yet due, or is used up.
+            for failures in [1, 5, 6] {
+                let failed = FailedBackup { at: at(NOW - 60), failures, is_outdated: false, is_interim };
+                let facts = ScheduleInputs { failed: Some(failed), ..outdated(1_000, 60) };
+
+                assert_eq!(facts.due(at(NOW)).unwrap().is_interim(), is_interim, "{failed:?}");
+            }
         }
     }
 

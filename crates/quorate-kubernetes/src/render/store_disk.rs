@@ -7,7 +7,7 @@ use k8s_openapi::{
 };
 use kube::ResourceExt;
 
-use super::{hash, meta, names::BACKUPS, placement::NODE};
+use super::{hash, names::BACKUPS, placement::NODE};
 use crate::labels;
 
 /// Returns the PVC of the backup store that a Pod mounts.

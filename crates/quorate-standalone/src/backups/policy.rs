@@ -371,7 +371,12 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             failed = if has_succeeded {
                 None
             } else {
-                Some(FailedBackup { at: Timestamp::now(), failures, is_outdated: false })
+                Some(FailedBackup {
+                    at: Timestamp::now(),
+                    failures,
+                    is_outdated: false,
+                    is_interim: due.is_interim(),
+                })
             };
 
             // Saved only now, so that an interrupted backup is taken up again.
@@ -395,7 +400,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
 
             // The schedule resumes only with another spec or in another process, whose environment may differ.
             if file.failure.is_some() {
-                failed = Some(FailedBackup { at: now, failures: 0, is_outdated: true });
+                failed = Some(FailedBackup { at: now, failures: 0, is_outdated: true, is_interim: false });
             }
         })
         .await;
@@ -413,19 +418,19 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
     async fn take(&self, due: DueBackup, backlog: Option<Backlog>, spec: &EtcdBackupSpec) -> bool {
         let kind = match due {
             DueBackup::Extra { keep, .. } => BackupKind::Extra(keep),
-            DueBackup::Interim => BackupKind::Interim,
-            DueBackup::Scheduled(_) | DueBackup::Retry { .. } | DueBackup::Repair => BackupKind::Regular,
+            _ if due.is_interim() => BackupKind::Interim,
+            _ => BackupKind::Regular,
         };
         let result = self.back_up(spec, kind).await;
 
         match (due, &result) {
             (
-                DueBackup::Scheduled(_) | DueBackup::Retry { .. },
+                DueBackup::Scheduled(_) | DueBackup::Retry { is_interim: false, .. },
                 Ok(Outcome { location, retention_summary, .. }),
             ) => {
                 info!(location, retention = retention_summary, "created and verified a scheduled backup");
             }
-            (DueBackup::Scheduled(_) | DueBackup::Retry { .. }, Err(error)) => {
+            (DueBackup::Scheduled(_) | DueBackup::Retry { is_interim: false, .. }, Err(error)) => {
                 error!(%error, "scheduled backup failed")
             }
             (DueBackup::Repair, Ok(Outcome { location, .. })) => {
@@ -437,10 +442,12 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             (DueBackup::Repair, Err(error)) => {
                 error!(%error, "a restore might fail, and a new backup has failed")
             }
-            (DueBackup::Interim, Ok(Outcome { location, .. })) => {
+            (DueBackup::Interim | DueBackup::Retry { .. }, Ok(Outcome { location, .. })) => {
                 info!(location, "created and verified an interim backup, because users or CAs have changed");
             }
-            (DueBackup::Interim, Err(error)) => error!(%error, "interim backup failed"),
+            (DueBackup::Interim | DueBackup::Retry { .. }, Err(error)) => {
+                error!(%error, "interim backup failed")
+            }
             (DueBackup::Extra { .. }, Ok(Outcome { location, .. })) => {
                 let revisions = backlog.map(|backlog| backlog.revisions());
                 let bytes = backlog.and_then(|backlog| backlog.bytes);

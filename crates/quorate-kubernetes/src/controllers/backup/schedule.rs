@@ -52,15 +52,12 @@ pub(crate) fn next(
         backup.metadata.name = Some(backup.name_any() + suffix);
         backup
     };
-    Some(match facts.due(now)? {
+    let due = facts.due(now)?;
+    let mut backup = match due {
         DueBackup::Scheduled(time) => with_unused_name(named(time, ""), backups),
         DueBackup::Repair => with_unused_name(named(now, "-repair"), backups),
-        DueBackup::Interim => {
-            let mut backup = with_unused_name(named(now, "-interim"), backups);
-            backup.labels_mut().insert(labels::INTERIM.to_owned(), "true".to_owned());
-            backup
-        }
-        DueBackup::Retry { since, failures } => {
+        DueBackup::Interim => with_unused_name(named(now, "-interim"), backups),
+        DueBackup::Retry { since, failures, .. } => {
             let mut backup = with_unused_name(named(since, &format!("-retry{failures}")), backups);
             backup.annotations_mut().insert(labels::RETRY.to_owned(), failures.to_string());
             backup
@@ -70,7 +67,12 @@ pub(crate) fn next(
             backup.labels_mut().insert(labels::EXTRA.to_owned(), keep.as_secs().to_string());
             backup
         }
-    })
+    };
+
+    if due.is_interim() {
+        backup.labels_mut().insert(labels::INTERIM.to_owned(), "true".to_owned());
+    }
+    Some(backup)
 }
 
 /// Returns the first scheduled time that has passed without a backup.
@@ -116,6 +118,7 @@ fn last_failed(policy: &BackupPolicy, backups: &[Arc<EtcdBackup>]) -> Option<Fai
         at: finished_at(failed)?,
         failures: earlier_failures.unwrap_or_default().saturating_add(1),
         is_outdated: is_outdated(failed, policy),
+        is_interim: kind_label(failed) == Some(labels::INTERIM),
     })
 }
 
