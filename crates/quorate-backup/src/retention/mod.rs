@@ -32,6 +32,8 @@ pub enum Retained {
     EarlierTimeline,
     /// No newer backup is verified.
     Newest,
+    /// It is an interim backup, which the next backup supersedes.
+    NewestInterim,
     /// It is an extra backup, which expires at this time unless the change log needs it.
     Extra(Timestamp),
     /// It is an interim backup that a restore still needs, or that the next run of retention deletes.
@@ -53,6 +55,7 @@ impl fmt::Display for Retained {
             Self::Kept(_) => f.write_str("kept"),
             Self::EarlierTimeline => f.write_str("earlier timeline"),
             Self::Newest => f.write_str("newest"),
+            Self::NewestInterim => f.write_str("newest, interim"),
             Self::Extra(expires) => write!(f, "extra, until {expires:.0}"),
             Self::Interim => f.write_str("interim"),
             Self::NoPeriod => f.write_str("no period"),
@@ -80,7 +83,11 @@ pub fn retained(timelines: &[Timeline], timeline: &Timeline, backup: &Backup) ->
     let mut later = timeline.backups.iter().zip(timeline.taken_by()).skip(position);
     let taken = later.next().map_or(Timestamp::MAX, |(_, taken)| taken);
     let Some((_, next_taken)) = later.find(|(other, _)| is_intact(other)) else {
-        return Retained::Newest;
+        return if backup.is_interim() {
+            Retained::NewestInterim
+        } else {
+            Retained::Newest
+        };
     };
     if let Some(expires) = backup.expires() {
         return Retained::Extra(expires);
