@@ -5,6 +5,7 @@ use std::{
     fmt,
 };
 
+use jiff::Timestamp;
 use quorate_api::{
     EtcdClusterSpec, Tls,
     manifest::{
@@ -12,6 +13,7 @@ use quorate_api::{
         hosts::{HostSettings, HostSpec},
     },
 };
+use quorate_backup::schedule;
 use quorate_plan::{EtcdVersion, Side, quorum};
 use serde_json::Value;
 
@@ -97,11 +99,19 @@ fn risk(path: &str, old: &str, new: &str) -> Option<&'static str> {
         "spec.size" if new.parse::<i64>().ok() < old.parse().ok() => Some("shrinks the cluster"),
         "spec.version" if version(new) < version(old) => Some("downgrades etcd"),
         "spec.backup.schedule" if new == UNSET => Some("turns off backups"),
+        "spec.backup.continuous" if old == "true" => Some("turns off the change log"),
+        "spec.backup.keep" if is_shorter_retention(old, new) => Some("shortens the retention of backups"),
         "spec.auth.mode" if new == "Disabled" => Some("turns off authentication"),
         "spec.tls.peer.mode" | "spec.tls.client.mode" if new == "Disabled" => Some("turns off TLS"),
         "spec.tls.client.plaintext" if new == "true" => Some("accepts clients without TLS"),
         _ => None,
     }
+}
+
+/// Without a period, backups are kept forever.
+fn is_shorter_retention(old: &str, new: &str) -> bool {
+    let oldest = |keep| schedule::oldest(keep, Timestamp::UNIX_EPOCH);
+    oldest(new) > oldest(old)
 }
 
 /// Returns the changes to the hosts. `hosts` must be [completed](HostSpec::completed).
@@ -308,4 +318,13 @@ fn differences<'m, V: PartialEq>(
 
 fn or_unset(value: Option<&String>) -> String {
     value.map_or_else(|| UNSET.to_owned(), |value| value.replace(char::is_control, " "))
+}
+
+#[test]
+fn only_a_shorter_retention_is_a_risk() {
+    for (old, new, is_risky) in
+        [("2w", "13d", true), (UNSET, "1h", true), ("1h", "2w", false), ("1h", UNSET, false)]
+    {
+        assert_eq!(risk("spec.backup.keep", old, new).is_some(), is_risky, "{old} to {new}");
+    }
 }
