@@ -113,7 +113,7 @@ etcd_options! {
     }
 
     /// The interval between leader heartbeats, in milliseconds. Set it to about the round-trip time between
-    /// members. Defaults to 100.
+    /// members, and to at least 10. Defaults to 100.
     heartbeat_interval: i64 {
         field: "heartbeatInterval",
         flag: &[(V3_5, "heartbeat-interval")],

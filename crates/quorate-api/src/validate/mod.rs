@@ -272,7 +272,9 @@ fn check_maintenance(spec: &EtcdClusterSpec, problems: &mut Problems) {
 /// Reports a schedule that is well formed but never due, which no CEL rule can detect.
 fn unusable_defragment_schedule(spec: &EtcdClusterSpec) -> Option<SpecProblem> {
     let reason = cron::check(spec.maintenance.as_ref()?.defragment_schedule.as_ref()?).err()?;
-    let message = format!("spec.maintenance.defragmentSchedule is not applied: {reason}");
+    let message = format!(
+        "spec.maintenance.defragmentSchedule is never due, so members are defragmented only near the quota: {reason}"
+    );
     Some(SpecProblem { kind: ProblemKind::Invalid, message })
 }
 
