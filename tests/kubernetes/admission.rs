@@ -74,7 +74,13 @@ impl Policy {
         } else {
             json!(["CREATE"])
         };
-        let rule = |resource: &str, names: &[&str]| json!({ "apiGroups": ["*"], "apiVersions": ["*"], "operations": operations, "resources": [resource], "resourceNames": names });
+        // A namespace selector matches every object without a namespace, such as the volumes of other tests.
+        let rule = |resource: &str, names: &[&str]| {
+            json!({
+                "apiGroups": ["*"], "apiVersions": ["*"], "operations": operations, "scope": "Namespaced",
+                "resources": [resource], "resourceNames": names,
+            })
+        };
         policy["matchConstraints"] = json!({
             "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": name } },
             "resourceRules": [rule(resource, &[]), rule("configmaps", &["probe"])],
