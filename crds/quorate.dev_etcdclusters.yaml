@@ -751,7 +751,7 @@ spec:
                   heartbeatInterval:
                     description: >-
                       The interval between leader heartbeats, in milliseconds. Set it to about the
-                      round-trip time between members. Defaults to 100.
+                      round-trip time between members, and to at least 10. Defaults to 100.
                     format: int64
                     nullable: true
                     type: integer

@@ -430,8 +430,9 @@ spec:
   - expression: 'oldObject.metadata.labels["quorate.dev/protected-with"] != params.metadata.name || params.?status.?empty.orValue(false) && !params.metadata.?annotations.orValue({}).exists(key, key in ["quorate.dev/formed", "quorate.dev/join"])'
     reason: Forbidden
     messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; first run " + "`kubectl label etcdcluster " + params.metadata.name + " -n " + params.metadata.namespace + " quorate.dev/protected-`"
-      + ", or to delete only this object, run `kubectl label " + request.resource.resource + " " + oldObject.metadata.name + " -n "
-      + params.metadata.namespace + " quorate.dev/protected-with-`"'
+      + (request.kind.kind == "EtcdCluster" ? "" : oldObject.metadata.name.endsWith("-deletion-check") ? "; to keep the release instead, run `helm rollback`" :
+      ", or to delete only this object, run `kubectl label " + request.resource.resource + " " + oldObject.metadata.name + " -n "
+      + params.metadata.namespace + " quorate.dev/protected-with-`")'
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1

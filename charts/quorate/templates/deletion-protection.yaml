@@ -78,8 +78,9 @@ validations:
 - expression: 'oldObject.metadata.labels["quorate.dev/protected-with"] != params.metadata.name || {{ include "quorate.isEmpty" "params" }}'
   reason: Forbidden
   messageExpression: '"the EtcdCluster " + params.metadata.name + " is protected; first run " + {{ include "quorate.unprotect" "params" }}
-    + ", or to delete only this object, run `kubectl label " + request.resource.resource + " " + oldObject.metadata.name + " -n "
-    + params.metadata.namespace + " quorate.dev/protected-with-`"'
+    + (request.kind.kind == "EtcdCluster" ? "" : oldObject.metadata.name.endsWith("-deletion-check") ? "; to keep the release instead, run `helm rollback`" :
+    ", or to delete only this object, run `kubectl label " + request.resource.resource + " " + oldObject.metadata.name + " -n "
+    + params.metadata.namespace + " quorate.dev/protected-with-`")'
 {{- end }}
 
 {{- /* A namespace that is being deleted would keep its protected EtcdCluster, but lose the Pods, PVCs and Secrets. */ -}}
