@@ -207,7 +207,12 @@ impl Model {
     }
 
     pub fn lost(&mut self, description: &'static str) -> StepResult {
-        if self.faulty && self.rng.per_mille(50) {
+        self.lost_with_chance(50, description)
+    }
+
+    /// Like [`Self::lost`], for a call that is too rare to meet the usual chance.
+    pub fn lost_with_chance(&mut self, per_mille: usize, description: &'static str) -> StepResult {
+        if self.faulty && self.rng.per_mille(per_mille) {
             self.coverage.hit(description);
             return Err("the response was lost");
         }

@@ -25,7 +25,7 @@ macro_rules! mutations {
 
 mutations! {
     /// Every voter looks healthy.
-    GateOff: "the rest is a quorum", 4;
+    GateOff: "the rest is a quorum", 1;
     /// Data looks present, and is not checked before etcd starts.
     GuardOff: "no start on an emptied directory", 4;
     /// Like `GuardOff`, but detected only by its effect on the data.
@@ -93,9 +93,9 @@ mutations! {
     /// The cluster looks like a plaintext cluster while a member is added.
     JoinedInPlainText: "every listed URL has a scheme that all members have", 1;
     /// Every member looks as if it trusted every CA.
-    UsedBeforeAllTrust: "everybody trusts who signs", 8;
+    UsedBeforeAllTrust: "everybody trusts who signs", 1;
     /// Every certificate looks as if the current CA issued it.
-    DroppedBeforeReissued: "nothing is left that it signed", 1070;
+    DroppedBeforeReissued: "nothing is left that it signed", 8;
     /// The delay for clients to load certificates is zero.
     SpreadNotWaitedFor: "clients get the time to fetch", 1;
     /// Certificates never look missing.
@@ -103,7 +103,7 @@ mutations! {
     /// A rolling update makes members trust only the newest CA.
     TrustReplaced: "members that are up talk to each other", 1;
     /// Client listeners switch from plaintext to TLS-only in a single round.
-    ClientRoundSkipped: "clients reach all members under one scheme", 4;
+    ClientRoundSkipped: "clients reach all members under one scheme", 45;
     /// Certificates are never renewed.
     LeavesNotRenewed: "mutually trusting healthy voters are a quorum", 6;
     /// CAs look as if they never expired.
@@ -125,17 +125,17 @@ mutations! {
     /// Diverged data looks identical.
     DifferenceUnseen: "nobody is given up while the data differ", 342;
     /// Every exit looks as if a full disk caused it, and no member can return to an earlier configuration.
-    FullDiskAssumed: "nobody is given up for a bad spec", 165;
+    FullDiskAssumed: "nobody is given up for a bad spec", 2216;
     /// No member looks as if it had served clients.
     ClientsForgotten: "wiped only after the removal was read back", 150;
     /// A manually added member looks like a member that Quorate created.
-    AddedByHandTakenForOwn: "unmanaged members are kept", 8;
+    AddedByHandTakenForOwn: "unmanaged members are kept", 28;
     /// Unreachable members look as if they reported having no leader.
     UnheardTakenForFailed: "no cluster is given up unheard", 1192;
     /// The last report from an unreachable machine counts as current.
     LastReportBelieved: "the status claims only what is known", 2;
     /// The platform does not report unreachable machines.
-    SilenceUnseen: "the status is never falsely green", 0;
+    SilenceUnseen: "the status is never falsely green", 3;
     /// The message about an unreachable machine names no command.
     SilenceUnnamed: "every wait ends or names its end", 10;
     /// A member that does not respond makes the cluster look like a plaintext cluster.
@@ -157,9 +157,9 @@ impl Mutation {
         !matches!(self, Mutation::GuardOff | Mutation::GuardOffUnseen)
     }
 
-    /// Returns whether the platform still renews certificates.
+    /// Returns whether the platform still renews certificates. If it does, it almost always reissues them before a CA is dropped.
     pub fn keeps_renewal(self) -> bool {
-        self != Mutation::LeavesNotRenewed
+        !matches!(self, Mutation::LeavesNotRenewed | Mutation::DroppedBeforeReissued)
     }
 
     /// Returns whether the mutation shows only in the seeds that have machines.

@@ -253,7 +253,7 @@ impl Model {
             }
         }
         self.coverage.hit("downgrade: enabled");
-        self.lost("downgrade: answer lost")
+        self.lost_with_chance(300, "downgrade: answer lost")
     }
 
     pub fn cancel_downgrade(&mut self) -> StepResult {
@@ -262,6 +262,6 @@ impl Model {
         };
         etcd.versions.downgrade = None;
         self.coverage.hit("downgrade: given up");
-        self.lost("downgrade: answer lost")
+        self.lost_with_chance(300, "downgrade: answer lost")
     }
 }
