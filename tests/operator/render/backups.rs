@@ -112,11 +112,14 @@ fn the_pods_inherit_the_identity_and_the_nodes_of_the_members_but_not_their_prio
 #[test]
 fn a_handwritten_backup_without_a_template_gets_that_of_the_cluster() {
     let cluster = restored("store: {url: s3://a}, podTemplate: {spec: {nodeSelector: {pool: backups}}}", 0);
-    let (policy, member) = (cluster.spec.backup.as_ref(), member("{size: 3}"));
+    let policy = cluster.spec.backup.as_ref();
+    let member = member("{size: 3}");
     let selector = |template: Option<Value>| {
         let mut backup = render::scheduled_backup(&cluster, policy.unwrap(), Timestamp::UNIX_EPOCH);
         backup.spec.pod_template = template;
-        let (status, lineage) = (cluster.status.as_ref(), render::lineage(&cluster));
+
+        let status = cluster.status.as_ref();
+        let lineage = render::lineage(&cluster);
         let pod =
             render::backup_pod_with_lineage(&backup, status, lineage, policy, &[&member], &render_context());
         json!(pod.unwrap().unwrap())["spec"]["nodeSelector"]["pool"].clone()
