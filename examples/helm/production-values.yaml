@@ -1,8 +1,8 @@
 # Values of the chart etcd-cluster for the cluster and the user of ../kubernetes/production.yaml. Set the StorageClass, the bucket
 # and the age recipient, create the Secret backup-keys (docs/reference/backup-stores.md), and run:
 #
-#   kubectl apply -n prod -f examples/helm/production-objects.yaml
-#   helm install production charts/etcd-cluster -n prod -f examples/helm/production-values.yaml
+#   kubectl apply -n etcd-demo -f examples/helm/production-objects.yaml
+#   helm install production charts/etcd-cluster -n etcd-demo -f examples/helm/production-values.yaml
 
 # The anti-affinity rule below and the NetworkPolicy select the members by this name.
 fullnameOverride: production

@@ -89,7 +89,7 @@ impl Laptop {
             helm uninstall quorate --namespace quorate-system --ignore-not-found --wait
             $delete --filename deploy/quorate.yaml
             $delete --filename deploy/crds.yaml
-            $delete pvc,secret --namespace default --selector quorate.dev/cluster=demo"
+            $delete namespace etcd-demo"
         ))
     }
 }
@@ -114,7 +114,7 @@ fn the_quick_start_is_pasted_twice_and_runs_the_new_build() {
     fs::create_dir(laptop.path(".kube")).unwrap();
     fs::write(laptop.path(".kube/config"), OTHER_CONTEXT).unwrap();
     let members = || {
-        let list = "kubectl get pods -n default -l quorate.dev/cluster=demo -o jsonpath={..metadata.uid}";
+        let list = "kubectl get pods -n etcd-demo -l quorate.dev/cluster=demo -o jsonpath={..metadata.uid}";
         laptop.run(list).unwrap()
     };
 
@@ -162,7 +162,7 @@ fn the_tour_prints_what_its_page_shows_and_leaves_nothing() {
 
     let left = laptop.run(
         "kubectl get --ignore-not-found --filename deploy/crds.yaml
-        kubectl get --ignore-not-found namespace tour quorate-system
+        kubectl get --ignore-not-found namespace etcd-demo quorate-system
         docker ps --all --quiet --filter name=tour-",
     );
     assert_eq!(left.unwrap(), "");

@@ -20,13 +20,14 @@ const STUB: &str = r#"
       'kind create') mkdir ~/cluster ;;
     esac"#;
 
-const FIRST_PASTE: [&str; 8] = [
+const FIRST_PASTE: [&str; 9] = [
     "docker build",
     "kind export",
     "kind create",
     "kind load",
     "docker images",
     "helm upgrade",
+    "kubectl get",
     "kubectl apply",
     "kubectl wait",
 ];

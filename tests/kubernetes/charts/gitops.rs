@@ -27,7 +27,7 @@ fn from_guide(namespace: &TestNamespace, text: &str) -> Value {
         .iter()
         .find(|block| block.info == "yaml" && block.text.contains(text))
         .unwrap();
-    yaml::from_str(&block.text.replace("prod", namespace.kubectl.name())).unwrap()
+    yaml::from_str(&block.text.replace("etcd-demo", namespace.kubectl.name())).unwrap()
 }
 
 /// Returns the example's cluster with a PVC as its backup store, and that PVC.

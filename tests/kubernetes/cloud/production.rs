@@ -58,8 +58,8 @@ fn the_production_example_serves_its_application_and_has_encrypted_backups() {
     let (class, namespaced) = manifest.split_once("---\n").unwrap();
     home.kubectl.must(&APPLY, class);
     fs::write(terminal.path("production.yaml"), namespaced).unwrap();
-    terminal.sh("kubectl create secret generic backup-keys -n prod --from-env-file=s3.env");
-    terminal.sh("kubectl apply -n prod -f production.yaml");
+    terminal.sh("kubectl create secret generic backup-keys -n etcd-demo --from-env-file=s3.env");
+    terminal.sh("kubectl apply -n etcd-demo -f production.yaml");
     home.wait_up_to("production", "the cluster is ready", SECONDS(480), |status| {
         status.is("Ready") && status.is("AuthReady")
     });

@@ -92,7 +92,7 @@ fn an_outage_fires_an_alert_whose_runbook_ends_it() {
         .unwrap();
     let terminal = Terminal::open(&[("kubectl", &kubectl_path())]);
     terminal
-        .set("prod", namespace.kubectl.name())
+        .set("etcd-demo", namespace.kubectl.name())
         .set("NAMESPACE", namespace.kubectl.name())
         .set("CLUSTER", "demo");
 

@@ -117,10 +117,12 @@ fn repair_the_store(site: &Site) {
     const FAILED: &str = "runbooks/EtcdBackupFailed#mitigation";
     let terminal = &site.terminal;
     terminal.sh(
-        r#"kubectl patch -n prod secret backup-keys -p '{"stringData": {"AWS_SECRET_ACCESS_KEY": "wrong"}}'"#,
+        r#"kubectl patch -n etcd-demo secret backup-keys -p '{"stringData": {"AWS_SECRET_ACCESS_KEY": "wrong"}}'"#,
     );
     // A new recorder does not have to wait until the kubelet updates the Secret's volume.
-    terminal.sh("kubectl delete pod -n prod -l quorate.dev/records=demo; ! quorate backup demo -n prod");
+    terminal.sh(
+        "kubectl delete pod -n etcd-demo -l quorate.dev/records=demo; ! quorate backup demo -n etcd-demo",
+    );
     site.wait_for_reason("BackedUp", "BackupFailed");
     site.wait_for_reason("Recording", "NotRecorded");
     terminal.diagnose("EtcdBackupFailed", "SignatureDoesNotMatch");

@@ -19,9 +19,9 @@ fn stop_majority(site: &Site) -> Vec<String> {
     let leader = site.home.leader();
     let followers = Vec::from_iter(site.home.names().into_iter().filter(|name| *name != leader));
     site.terminal.sh(&format!(
-        "kubectl create -n prod quota stop --hard=pods=0
-         kubectl wait -n prod quota/stop --for=jsonpath={{.status.hard.pods}}=0 --timeout=2m
-         kubectl delete -n prod pod {}",
+        "kubectl create -n etcd-demo quota stop --hard=pods=0
+         kubectl wait -n etcd-demo quota/stop --for=jsonpath={{.status.hard.pods}}=0 --timeout=2m
+         kubectl delete -n etcd-demo pod {}",
         followers.join(" ")
     ));
     site.wait_for_reason("Available", "MajorityDown");
@@ -44,14 +44,14 @@ fn a_cluster_survives_the_loss_of_its_quorum_a_bad_write_and_the_loss_of_all_mem
     assert!(terminal.run(ASSESS).contains("MajorityDown"));
     terminal.diagnose("EtcdQuorumLost", "MajorityDown");
     terminal.diagnose("EtcdNoLeader", "elect");
-    terminal.sh("kubectl delete -n prod quota stop");
+    terminal.sh("kubectl delete -n etcd-demo quota stop");
     assert_recovered(&site, "first");
 
     site.put("second");
     for member in stop_majority(&site) {
         terminal.set("MEMBER", &member).step(RECOVER, "delete pvc,pod");
     }
-    terminal.sh("kubectl delete -n prod quota stop");
+    terminal.sh("kubectl delete -n etcd-demo quota stop");
     site.wait_for_reason("Available", "MajorityDataLost");
     terminal.step(RECOVER, "quorate recover");
     terminal.step(RECOVER, "former-data-of");
@@ -76,8 +76,8 @@ fn a_cluster_survives_the_loss_of_its_quorum_a_bad_write_and_the_loss_of_all_mem
 fn lose(site: &Site, value: &str, kinds: &str) {
     site.put_and_record(value);
     site.terminal
-        .sh("kubectl delete -n prod etcd,etcdusers,etcdbackups --all --cascade=foreground");
-    site.terminal.sh(&format!("kubectl delete -n prod {kinds} --all"));
+        .sh("kubectl delete -n etcd-demo etcd,etcdusers,etcdbackups --all --cascade=foreground");
+    site.terminal.sh(&format!("kubectl delete -n etcd-demo {kinds} --all"));
     site.create_store_secret();
 }
 
@@ -95,7 +95,7 @@ fn write_manifest(site: &Site, section: Option<&str>) {
 
 fn recreate(site: &Site, section: Option<&str>) {
     write_manifest(site, section);
-    site.terminal.sh("kubectl apply -n prod -f demo.yaml");
+    site.terminal.sh("kubectl apply -n etcd-demo -f demo.yaml");
 }
 
 #[tag(soak, object_store)]
@@ -119,7 +119,7 @@ fn a_cluster_returns_after_each_kind_of_total_loss() {
 
     let cas = ["demo-peer-ca", "demo-client-ca"];
     for name in cas {
-        terminal.sh(&format!("kubectl get -n prod secret {name} -o yaml >{name}.yaml"));
+        terminal.sh(&format!("kubectl get -n etcd-demo secret {name} -o yaml >{name}.yaml"));
     }
     lose(&site, "saved CAs", "pvc,secrets");
     terminal.run(KEY);

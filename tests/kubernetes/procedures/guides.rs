@@ -69,14 +69,14 @@ fn a_namespace_administrator_follows_the_guides_for_a_month() {
         reader.sees("guides/teams#protect-clusters-from-deletion", "labeled");
         reader
             .terminal
-            .sh("kubectl label -n prod etcdcluster demo quorate.dev/protected-");
+            .sh("kubectl label -n etcd-demo etcdcluster demo quorate.dev/protected-");
     });
     reader.page("tls", |reader| reader.sees("guides/tls#rotate-the-cas", "requested a CA rotation"));
     reader.page("delete", delete);
     reader.page("encrypt-backups after a loss", |reader| {
-        reader
-            .terminal
-            .sh("kubectl delete -n prod secret demo-peer-ca demo-client-ca demo-login --ignore-not-found");
+        reader.terminal.sh(
+            "kubectl delete -n etcd-demo secret demo-peer-ca demo-client-ca demo-login --ignore-not-found",
+        );
         reader.export_store_settings();
         reader.sees("guides/restore#take-the-credentials-from-the-backup", "demo-client-ca created");
     });
@@ -87,7 +87,7 @@ fn a_namespace_administrator_follows_the_guides_for_a_month() {
 fn the_cluster_of_the_tutorial_gets_a_client_and_a_rehearsal_of_an_encrypted_restore() {
     let reader = Reader::new("quorate-first-day");
     let terminal = &reader.terminal;
-    terminal.sh("kubectl apply -n prod -f examples/demo.yaml");
+    terminal.sh("kubectl apply -n etcd-demo -f examples/demo.yaml");
     reader.home.wait_ready("demo", 3);
 
     reader.sees("guides/connect#create-a-user", "condition met");
@@ -107,10 +107,10 @@ fn the_cluster_of_the_tutorial_gets_a_client_and_a_rehearsal_of_an_encrypted_res
     fs::write(terminal.path("copy.yaml"), terminal.code(COPY, "spec:").replace("# identity", "identity"))
         .unwrap();
     terminal.run("guides/restore#restore-an-encrypted-backup");
-    terminal.sh("quorate restore demo -n prod --identity-secret backup-identity --dry-run");
+    terminal.sh("quorate restore demo -n etcd-demo --identity-secret backup-identity --dry-run");
     reader.sees(COPY, "condition met");
 
-    let usage = terminal.sh("quorate usage copy -n prod --sample 0");
+    let usage = terminal.sh("quorate usage copy -n etcd-demo --sample 0");
     assert!(usage.contains("/app/"), "{usage}");
     assert_eq!(read_as_administrator(&reader.home, "copy", "/app/greeting"), "hello");
 }
@@ -211,8 +211,10 @@ fn restore_a_copy(reader: &Reader) {
     reader.sees(COPY, "condition met");
     reader
         .terminal
-        .sh("kubectl delete -n prod etcdcluster copy --cascade=foreground");
-    reader.terminal.sh("kubectl delete -n prod pvc -l quorate.dev/cluster=copy");
+        .sh("kubectl delete -n etcd-demo etcdcluster copy --cascade=foreground");
+    reader
+        .terminal
+        .sh("kubectl delete -n etcd-demo pvc -l quorate.dev/cluster=copy");
 }
 
 fn encrypt(reader: &Reader) {
@@ -244,7 +246,7 @@ fn encrypt(reader: &Reader) {
 fn delete(reader: &Reader) {
     let former = reader
         .terminal
-        .sh("kubectl get -n prod pvc -l quorate.dev/former-data-of=demo -o name");
+        .sh("kubectl get -n etcd-demo pvc -l quorate.dev/former-data-of=demo -o name");
     assert_eq!(former.lines().count(), 3, "{former}");
     reader.terminal.run("guides/delete#delete-a-cluster");
     assert_eq!(reader.home.pvcs(), [""; 0]);

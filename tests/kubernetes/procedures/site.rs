@@ -54,7 +54,7 @@ impl Site {
         let terminal = Terminal::open(&[("kubectl", &kubectl_path()), ("age-keygen", &keygen)]);
         let namespace = home.kubectl.name();
         terminal
-            .set("prod", namespace)
+            .set("etcd-demo", namespace)
             .set("NAMESPACE", namespace)
             .set("CLUSTER", "demo");
         terminal.set("my-bucket", "backups").set("PREFIX", "/app/");

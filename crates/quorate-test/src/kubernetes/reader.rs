@@ -35,7 +35,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Creates a namespace that stands for `prod`, the bucket `my-bucket`, and the file `s3.env` with its credentials.
+    /// Creates a namespace that stands for `etcd-demo`, the bucket `my-bucket`, and the file `s3.env` with its credentials.
     pub fn new(prefix: &str) -> Self {
         let home = TestNamespace::new(prefix);
         let terminal = workstation();
@@ -84,7 +84,7 @@ impl Reader {
     pub fn edit(&self, section: &str) {
         self.save(section, "edit.yaml");
         self.terminal
-            .sh("kubectl patch -n prod etcdcluster demo --type=merge --patch-file=edit.yaml");
+            .sh("kubectl patch -n etcd-demo etcdcluster demo --type=merge --patch-file=edit.yaml");
     }
 }
 
@@ -99,7 +99,7 @@ impl Drop for Reader {
 fn create_account(home: &TestNamespace, terminal: &Terminal) {
     let group = format!("system:serviceaccounts:{}", home.kubectl.name());
     terminal
-        .set("prod", home.kubectl.name())
+        .set("etcd-demo", home.kubectl.name())
         .set("GROUP", &group)
         .run("guides/teams#one-team");
     kubectl(home, &format!("create rolebinding admin --clusterrole=admin --group={group}"));
