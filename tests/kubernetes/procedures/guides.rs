@@ -56,15 +56,15 @@ fn a_namespace_administrator_follows_the_guides_for_a_month() {
     });
     reader.page("replace", |reader| {
         reader.terminal.set("MEMBER", &reader.home.follower());
-        reader.sees("guides/replace#restart-one-member", "3 of 3");
-        reader.sees("guides/replace#replace-a-member", "3 of 3");
+        reader.sees("guides/members#restart-one-member", "3 of 3");
+        reader.sees("guides/members#replace-a-member", "3 of 3");
     });
     reader.page("upgrade", |reader| {
         reader.sees("guides/upgrade#upgrade-or-downgrade-etcd", "patched");
         reader.home.wait_applied();
     });
-    reader.page("scale", |reader| reader.sees("guides/scale#scale-a-cluster", "5 of 5"));
-    reader.page("export", |reader| reader.sees("guides/export#migrate-away-from-quorate", "steps.sh"));
+    reader.page("scale", |reader| reader.sees("guides/members#scale-a-cluster", "5 of 5"));
+    reader.page("export", |reader| reader.sees("guides/migrate#migrate-away-from-quorate", "steps.sh"));
     reader.page("teams", |reader| {
         reader.sees("guides/teams#protect-clusters-from-deletion", "labeled");
         reader

@@ -49,7 +49,7 @@ fn the_resource_pages_match_the_types() {
         "An EtcdCluster describes an etcd cluster, on every platform. Outside Kubernetes, fields that apply only to Kubernetes \
          are validated and reported as not applied. For the status, see also [Conditions and Events](conditions.md).",
         "An EtcdMember represents one member on Kubernetes. The operator manages these objects. You can annotate one to \
-         [restart or replace the member](../guides/replace.md#using-only-kubectl).",
+         [restart or replace the member](../guides/members.md#using-only-kubectl).",
         "An EtcdUser describes an etcd user and its permissions, on every platform. See \
          [Manage users and authentication](../guides/users.md).",
     ];
