@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::site::Site;
 
 const ASSESS: &str = "troubleshooting/disaster-recovery#assess-the-situation";
-const KEY: &str = "troubleshooting/disaster-recovery#provide-the-private-key";
+const ADOPT: &str = "troubleshooting/disaster-recovery#adopt-the-pvcs-of-a-deleted-cluster";
 const IN_PLACE: &str = "troubleshooting/disaster-recovery#restore-in-place";
 const TOTAL_LOSS: &str = "troubleshooting/disaster-recovery#recover-from-total-loss";
 
@@ -37,6 +37,7 @@ fn assert_recovered(site: &Site, value: &str) {
 #[test]
 fn a_cluster_survives_the_loss_of_its_quorum_a_bad_write_and_the_loss_of_all_members() {
     const RECOVER: &str = "troubleshooting/disaster-recovery#recover-from-permanent-quorum-loss";
+    const UNDO: &str = "troubleshooting/disaster-recovery#undo-a-bad-write-or-deletion";
     let site = Site::start("quorate-quorum", "tls: {}");
     let terminal = &site.terminal;
     site.put_and_record("first");
@@ -45,6 +46,7 @@ fn a_cluster_survives_the_loss_of_its_quorum_a_bad_write_and_the_loss_of_all_mem
     terminal.diagnose("EtcdQuorumLost", "MajorityDown");
     terminal.diagnose("EtcdNoLeader", "elect");
     terminal.sh("kubectl delete -n etcd-demo quota stop");
+    terminal.run("troubleshooting/disaster-recovery#a-majority-is-down-but-its-data-is-intact");
     assert_recovered(&site, "first");
 
     site.put("second");
@@ -58,9 +60,9 @@ fn a_cluster_survives_the_loss_of_its_quorum_a_bad_write_and_the_loss_of_all_mem
     assert_recovered(&site, "second");
 
     site.put_and_record("good");
-    terminal.set("-10m", &Timestamp::now().to_string()).run(KEY);
+    terminal.set("-10m", &Timestamp::now().to_string()).step(UNDO, "create secret");
     site.put_and_record("bad");
-    terminal.run("troubleshooting/disaster-recovery#undo-a-bad-write-or-deletion");
+    terminal.run(UNDO);
     assert_eq!(site.get(), "good");
 
     site.put_and_record("last");
@@ -122,11 +124,11 @@ fn a_cluster_returns_after_each_kind_of_total_loss() {
         terminal.sh(&format!("kubectl get -n etcd-demo secret {name} -o yaml >{name}.yaml"));
     }
     lose(&site, "saved CAs", "pvc,secrets");
-    terminal.run(KEY);
-    for name in cas {
-        terminal.set("demo-client-ca", name);
-        terminal.step("guides/restore#put-saved-credentials-back", "kubectl patch");
-    }
+    terminal.sh(
+        r#"kubectl get -n etcd-demo secret backup-keys --template='{{range $k, $v := .data}}{{$k}}={{base64decode $v | println}}{{end}}' >s3.env
+           kubectl delete -n etcd-demo secret backup-keys"#,
+    );
+    terminal.step(TOTAL_LOSS, "backup-identity -n");
     write_manifest(&site, Some(TOTAL_LOSS));
     assert!(terminal.run(TOTAL_LOSS).contains("Restored"));
     assert_recovered(&site, "saved CAs");
@@ -136,14 +138,16 @@ fn a_cluster_returns_after_each_kind_of_total_loss() {
     recreate(&site, None);
     site.home.wait_applied();
     site.fetch_credentials();
-    terminal.run(KEY);
+    terminal.step(IN_PLACE, "create secret");
     assert!(terminal.set("ID", &timeline).step(IN_PLACE, "backup list").contains(&timeline));
     let [command, flag] = ["quorate restore", "--timeline"].map(|text| terminal.code(IN_PLACE, text));
     terminal.sh(&format!("{} {flag}", command.trim()));
     assert_recovered(&site, "recreated empty");
 
     lose(&site, "adopted", "secrets");
-    recreate(&site, Some("guides/delete#recreate-a-cluster-from-its-pvcs"));
+    assert!(terminal.step(ADOPT, "get pvc").contains("demo-"));
+    write_manifest(&site, Some(ADOPT));
+    terminal.run(ADOPT);
     site.wait_healthy();
     site.fetch_credentials();
     assert_eq!(site.get(), "adopted");
