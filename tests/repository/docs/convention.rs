@@ -7,7 +7,7 @@ use quorate_test::{
 };
 
 /// The pages whose blocks are run.
-const RUN: [&str; 7] = [
+const RUN: [&str; 8] = [
     // Run by run.rs.
     "docs/concepts/manual-operation.md",
     "docs/getting-started/local.md",
@@ -19,6 +19,7 @@ const RUN: [&str; 7] = [
     "docs/zh-CN/concepts/manual-operation.md",
     "docs/zh-CN/getting-started/local.md",
     "docs/zh-CN/getting-started/kubernetes.md",
+    "docs/zh-CN/getting-started/tour.md",
 ];
 
 /// The directories of the emergency procedures.
