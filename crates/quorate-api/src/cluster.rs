@@ -167,8 +167,8 @@ pub struct EtcdClusterSpec {
     pub common_metadata: Option<CommonMetadata>,
 
     /// Controls what happens to the members' PVCs, and to the Secrets with the CAs and the administrator's
-    /// credentials, when the EtcdCluster is deleted. Retain keeps them, and Delete deletes them, including the
-    /// data. Defaults to Retain. Kubernetes only.
+    /// certificate, when the EtcdCluster is deleted. Retain keeps them, and Delete deletes them, including the
+    /// data. The Secret with the administrator's password always stays, because backups need it. Defaults to Retain. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::DELETION_POLICIES))]
@@ -244,7 +244,7 @@ pub struct Bootstrap {
     pub adopt: bool,
     /// Restores the new cluster from a backup. The first member restores the data and the other members join
     /// it. Users, passwords and leases are restored too, and the revision is advanced by at least one
-    /// billion. In local mode, use `quorate restore`.
+    /// billion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<BackupSource>,
     /// Migrates an existing etcd cluster to Quorate without downtime. New members join the existing cluster,

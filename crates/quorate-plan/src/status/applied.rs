@@ -105,6 +105,11 @@ fn applied_message(world: &World) -> String {
         parts.push("spec.auth.mode is unset, so authentication stays enabled");
     }
 
+    let was_migrated = world.record.join().is_some();
+    if was_migrated && world.desired.options.auto_compaction_retention.is_none() {
+        parts.push("spec.etcd.autoCompactionRetention is unset, so this migrated cluster keeps all history until it reaches the quota");
+    }
+
     parts.join("; ")
 }
 

@@ -90,3 +90,22 @@ fn the_expiry_of_an_imported_ca_is_reported_in_advance() {
     };
     assert_eq!([reported(15), reported(13)], [None, Some("AuthorityEnds".into())]);
 }
+
+#[test]
+fn a_migrated_cluster_without_compaction_says_that_its_history_grows() {
+    let is_reported = |retention: Option<&str>| {
+        let world = joined(0, 3, JoinPhase::Finished, None).with(|world| {
+            world.desired.options.auto_compaction_retention = retention.map(str::to_owned);
+            for member in &mut world.members {
+                member.options = world.desired.options.clone();
+            }
+        });
+        world
+            .status()
+            .condition("SpecApplied")
+            .unwrap()
+            .message
+            .contains("keeps all history")
+    };
+    assert_eq!([is_reported(None), is_reported(Some("1h"))], [true, false]);
+}
