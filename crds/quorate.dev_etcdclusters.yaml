@@ -327,8 +327,7 @@ spec:
                     description: >-
                       Restores the new cluster from a backup. The first member restores the data and
                       the other members join it. Users, passwords and leases are restored too, and the
-                      revision is advanced by at least one billion. In local mode, use `quorate
-                      restore`.
+                      revision is advanced by at least one billion.
                     nullable: true
                     properties:
                       at:
@@ -621,9 +620,10 @@ spec:
               deletionPolicy:
                 description: >-
                   Controls what happens to the members' PVCs, and to the Secrets with the CAs and
-                  the administrator's credentials, when the EtcdCluster is deleted. Retain keeps
-                  them, and Delete deletes them, including the data. Defaults to Retain. Kubernetes
-                  only.
+                  the administrator's certificate, when the EtcdCluster is deleted. Retain keeps
+                  them, and Delete deletes them, including the data. The Secret with the
+                  administrator's password always stays, because backups need it. Defaults to Retain.
+                  Kubernetes only.
                 maxLength: 16
                 nullable: true
                 type: string
