@@ -1,7 +1,10 @@
 //! The readiness probe, which is based on etcd's `/readyz`.
 
 use std::{
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -20,13 +23,18 @@ const STARTING_TIMEOUT: Duration = Duration::from_millis(500);
 /// The request timeout after etcd has been ready once. It equals the kubelet's timeout.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How long a member of a new cluster stays unready after etcd first serves. The operator opens its readiness gate in that
+/// time. The kubelet reports a Pod as ready at once if its gate opened first, and needs two more seconds otherwise.
+const GATE_LEAD: Duration = Duration::from_millis(600);
+
 /// Checks whether etcd is serving.
 #[derive(Debug)]
 pub(super) struct Readiness {
     http: Http,
     url: String,
-    /// Whether etcd is reachable from outside the Pod. It is not while it forces a new cluster.
-    open: AtomicBool,
+    /// Whether etcd forms a new cluster. It is set once etcd is reachable from outside the Pod, which it is not while it
+    /// forces a new cluster.
+    open: OnceLock<bool>,
     /// Whether a probe has succeeded before.
     served: AtomicBool,
 }
@@ -34,12 +42,13 @@ pub(super) struct Readiness {
 impl Readiness {
     /// Creates a check of the `/readyz` endpoint at `url`.
     pub(super) fn new(http: Http, url: String) -> Self {
-        Self { http, url, open: AtomicBool::new(false), served: AtomicBool::new(false) }
+        Self { http, url, open: OnceLock::new(), served: AtomicBool::new(false) }
     }
 
-    /// Records that etcd has been started with its external listeners.
-    pub(super) fn open(&self) {
-        self.open.store(true, Ordering::Relaxed);
+    /// Records that etcd has been started with its external listeners. `forms_cluster` is true for the first start
+    /// of an initial member.
+    pub(super) fn open(&self, forms_cluster: bool) {
+        self.open.get_or_init(|| forms_cluster);
     }
 
     /// Returns whether a probe has succeeded.
@@ -68,8 +77,11 @@ impl Readiness {
         while start.elapsed() < HOLD_TIMEOUT {
             // The timeout grows, because a read through a distant leader always needs more than the first one.
             match self.query_within(STARTING_TIMEOUT.max(start.elapsed())).await {
-                EtcdReadiness::Serves if self.open.load(Ordering::Relaxed) => {
+                EtcdReadiness::Serves if let Some(forms_cluster) = self.open.get() => {
                     self.served.store(true, Ordering::Relaxed);
+                    if *forms_cluster {
+                        tokio::time::sleep(GATE_LEAD).await;
+                    }
                     return true;
                 }
                 EtcdReadiness::No | EtcdReadiness::Learns => pause = LONGEST_POLL_INTERVAL.min(2 * pause),
@@ -84,7 +96,38 @@ impl Readiness {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+
     use super::*;
+
+    /// Returns the URL of a server that is always ready.
+    async fn serving() -> String {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/readyz", listener.local_addr().unwrap());
+        let app = axum::Router::new().route("/readyz", axum::routing::get(async || "ok"));
+        tokio::spawn(axum::serve(listener, app).into_future());
+        url
+    }
+
+    #[tokio::test]
+    async fn only_the_first_success_of_a_new_cluster_waits_for_the_gate() {
+        for forms_cluster in [false, true] {
+            let readiness = Readiness::new(Http::new(), serving().await);
+            readiness.open(forms_cluster);
+
+            // The probe notes the success, and then either returns or waits.
+            let mut probe = std::pin::pin!(readiness.probe());
+            let mut result = None;
+            while !readiness.has_served() {
+                assert_eq!(result, None);
+                tokio::task::yield_now().await;
+                result = probe.as_mut().now_or_never();
+            }
+
+            assert_eq!(result, (!forms_cluster).then_some(true));
+            assert!(readiness.probe().await);
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn the_first_probe_waits_for_etcd_but_returns_before_the_kubelet_times_out() {

@@ -181,7 +181,11 @@ impl Guard {
                 return Err(self.spawn_error(source));
             }
         };
-        self.readiness.open();
+        let is_initial = self
+            .state
+            .admission()
+            .is_some_and(|admission| admission.state == ClusterState::New);
+        self.readiness.open(is_initial && !self.state.assignment.started);
         self.state.set_phase(Phase::Running, None);
 
         let mut has_seen_data = !ready.start.is_first;
