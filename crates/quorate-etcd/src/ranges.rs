@@ -127,15 +127,23 @@ impl GuardedChange {
 }
 
 impl MemberClient {
-    /// Reads the first `limit` keys of a range linearizably, as of `revision`, or as they are now if that is 0.
-    /// Also returns the cluster's ID and its current revision.
+    /// Reads the first `limit` keys of a range, as of `revision`, or as they are now if that is 0. Also returns the
+    /// cluster's ID and its current revision.
+    ///
+    /// Only a page of one key is linearizable. Read one before a scan, so that the member has caught up. The thousands of
+    /// larger pages then need no round trip to a quorum.
     ///
     /// # Errors
     /// See [`Failure::is_compacted`] and [`Failure::is_too_large`].
     pub async fn page(&self, range: &KeyRange, revision: i64, limit: i64) -> Result<(ClusterId, i64, Page)> {
         let KeyRange { start, end } = range.clone();
-        let options = GetOptions::new().with_range(end).with_revision(revision).with_limit(limit);
-        let size = if limit > 1 { MAX_PAGE_BYTES } else { usize::MAX };
+        let mut options = GetOptions::new().with_range(end).with_revision(revision).with_limit(limit);
+        let mut size = usize::MAX;
+        if limit > 1 {
+            options = options.with_serializable();
+            size = MAX_PAGE_BYTES;
+        }
+
         let call = async move |etcd: Connection| {
             etcd.kv.max_decoding_message_size(size).get(start, Some(options)).await
         };

@@ -21,10 +21,10 @@ const MAX_PAGE_BYTES: u64 = 60 << 20;
 /// The maximum number of keys in a page whose values may all have the default request limit of 1.5 MiB.
 const SAFE_LIMIT: usize = 40;
 /// The maximum number of keys in any page.
-const MAX_LIMIT: usize = 1000;
+const MAX_LIMIT: usize = 10_000;
 /// The least that the database needs for a key besides its name and its value.
 const KEY_OVERHEAD: u64 = 40;
-/// The number of keys that a window may have beyond its page. Counting them costs about as much as one more request.
+/// The number of keys that a window may have beyond a small page. Counting them costs about as much as one more request.
 const MAX_SURPLUS: u64 = 3000;
 /// After this many sparse windows in a row, the next key is in another part of the key space.
 const MAX_SPARSE: u32 = 16;
@@ -124,7 +124,7 @@ impl Scan {
             self.last_key.clone_from(&last.key);
         }
 
-        if *remaining > MAX_SURPLUS {
+        if *remaining > MAX_SURPLUS.max(3 * entries.len() as u64) {
             // Four times the span of half a page is a window of two pages.
             let middle = entries.get(entries.len() / 2).map_or(&[][..], |entry| &entry.key);
             self.bits = common_bits(middle, &self.last_key).saturating_sub(2).max(self.bits + 1);
@@ -275,7 +275,7 @@ mod tests {
     #[test]
     fn a_small_database_is_read_in_large_pages() {
         let (_, requests) = cost(&[100; 50_000], true);
-        assert!(requests < 200, "{requests}");
+        assert!(requests < 20, "{requests}");
     }
 
     #[test]

@@ -103,7 +103,7 @@ impl Members {
     }
 
     /// Reads a page as [`MemberClient::page`] does, and also returns the current revision. After a failure it asks for a
-    /// single key, because the size of the page may have been the cause.
+    /// single key, because the size of the page may have been the cause, and the next member has to catch up.
     pub(crate) async fn page(
         &self,
         range: &KeyRange,

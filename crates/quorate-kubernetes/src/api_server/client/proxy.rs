@@ -99,6 +99,8 @@ fn is_loopback(host: &str) -> bool {
 pub(super) fn connector(config: &Config) -> Result<Connector, ConnectError> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
+    // A port forward sends each request in several small writes, and Nagle's algorithm would hold back all but the first.
+    tcp.set_nodelay(true);
     tcp.set_keepalive(Some(KEEPALIVE_INTERVAL));
     tcp.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
     tcp.set_keepalive_retries(Some(KEEPALIVE_PROBES));
