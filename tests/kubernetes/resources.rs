@@ -8,6 +8,7 @@ use quorate_test::{
         namespace::{IN_PLAIN_TEXT, TestNamespace},
         pressure::{WITH_BACKUPS, create_backup_volume, leader_client, metric, with_resources, write_values},
     },
+    scenario::Platform,
     tag,
 };
 use serde_json::{Value, json};
@@ -177,6 +178,24 @@ fn a_heap_that_outgrows_gomemlimit_is_reported_before_the_container_is_full() {
             && !status.holds(ConditionType::MemoryPressure)
             && go_memory_limits(&namespace) == [1536.0; 3]
     });
+}
+
+#[tag(soak)]
+#[test]
+fn a_recovery_fits_into_the_memory_limit_of_the_members() {
+    let mut namespace = cluster("quorate-fits", "limits: {memory: 400Mi}");
+    // The write-ahead log has all these entries, and the recovery reads them into memory.
+    assert_eq!(write_values(&namespace, 1200, 200_000), 1200);
+    let survivor = namespace.leader();
+    let members = namespace.status("demo").members;
+    namespace.lose(&Vec::from_iter(members.iter().filter(|member| member.name != survivor)));
+
+    namespace.quorate(&["recover", "--yes", "--timeout=200s"]);
+    assert!(
+        etcdctl(&namespace, &["get", "--prefix", "large/", "--count-only", "-w", "fields"]).contains("1200")
+    );
+    let restarts = "--output=jsonpath={.items[*].status.containerStatuses[0].restartCount}";
+    assert_eq!(namespace.kubectl.must(&["get", "pods", restarts], ""), "0 0 0");
 }
 
 #[tag(soak)]

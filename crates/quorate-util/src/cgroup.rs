@@ -6,6 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The percentage of a memory limit that etcd gets as `GOMEMLIMIT`. The rest is for Quorate's own process, the kernel
+/// and the pages of the binary and the database.
+pub const GO_MEMORY_PERCENT: u64 = 75;
+
 /// Version 1 reports the absence of a memory limit as a number close to 2⁶³.
 const UNLIMITED: u64 = 1 << 62;
 

@@ -6,7 +6,7 @@ use std::{
     net::Ipv4Addr,
     os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
-    process::Stdio,
+    process::{self, Stdio},
     sync::Arc,
     time::Duration,
 };
@@ -20,6 +20,7 @@ use quorate_plan::{
     evidence::{exit_cause, shorten},
 };
 use quorate_util::{
+    cgroup::{Cgroup, GO_MEMORY_PERCENT},
     files::{self, FileError},
     subprocess::{self, Watchdog},
 };
@@ -212,6 +213,7 @@ impl TemporaryEtcd {
         let mut command = subprocess::command(&binaries.etcd, &flags);
         command.current_dir(dir).stdout(Stdio::null()).stderr(stderr).kill_on_drop(true);
         command.envs(bulk.unwrap_or_default().iter().copied());
+        command.envs(go_memory_limit().map(|bytes| ("GOMEMLIMIT", bytes.to_string())));
         let watchdog = Watchdog::over(&mut command);
         let child = command
             .spawn()
@@ -231,7 +233,12 @@ impl TemporaryEtcd {
         };
         tokio::select! {
             () = ready => return Ok(()),
-            _ = self.child.wait() => {}
+            exit = self.child.wait() => {
+                // The log of a killed process says nothing about the cause.
+                if exit.is_ok_and(|status| status.signal() == Some(Signal::KILL.as_raw())) {
+                    return Err(ToolError::NotReady("it was killed, probably for lack of memory".into()));
+                }
+            }
             () = tokio::time::sleep(START_TIMEOUT) => {}
         }
 
@@ -306,6 +313,12 @@ impl TemporaryEtcd {
             matches!(exit, Ok(Ok(status)) if status.success() || status.signal() == Some(Signal::TERM.as_raw())),
         )
     }
+}
+
+/// Returns Go's share of this container's memory limit. Go would otherwise let its heap grow to twice the live data, and
+/// be killed under a limit at which a member serves the same data.
+fn go_memory_limit() -> Option<u64> {
+    Some(Cgroup::for_process(process::id())?.memory_limit()? / 100 * GO_MEMORY_PERCENT)
 }
 
 /// Writes a new CA's certificate and a server certificate to `private_dir`, and returns the credentials of root.
@@ -386,6 +399,25 @@ mod tests {
             .await
             .unwrap_err();
         assert!(error.to_string().contains("SIGKILL"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_killed_etcd_is_not_explained_by_its_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let etcd = dir.path().join("etcd");
+        let script = format!(
+            "printf '#!/bin/sh\necho harmless >&2; kill -s KILL $$' >'{0}'; chmod +x '{0}'",
+            etcd.display()
+        );
+        // A file that this process has written could still be open in a child of another test.
+        assert!(process::Command::new("sh").args(["-c", &script]).status().unwrap().success());
+
+        let binaries = EtcdBinaries { etcd, etcdutl: PathBuf::new() };
+        let error = TemporaryEtcd::start(&binaries, &MemberName("a".into()), dir.path(), &[])
+            .await
+            .err()
+            .unwrap();
+        assert!(error.to_string().ends_with("for lack of memory"), "{error}");
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use futures::FutureExt;
 use quorate_etcd::snapshot::{SnapshotError, check_free_space};
 use quorate_plan::{MemberName, evidence::is_fatal};
 use quorate_util::files::{self, FileError};
@@ -23,6 +24,8 @@ use crate::{
     },
 };
 
+/// etcd holds the whole WAL in memory, and by default leaves as much again as garbage. This limits the garbage to a tenth.
+const ENVIRONMENT: [(&str, &str); 1] = [("GOGC", "10")];
 /// What etcd logs when it refuses `--force-new-cluster` because the database is ahead of the WAL.
 const AHEAD_OF_WAL: &str = "commit index is ahead of the last WAL entry";
 /// How the kernel and Go's runtime describe failures that say nothing about the data.
@@ -172,7 +175,11 @@ async fn start_with_wal(binaries: &EtcdBinaries, copy: &Path) -> Result<Option<T
     }
 
     let name = MemberName("salvaged".into());
-    match TemporaryEtcd::start(binaries, &name, copy, &["--force-new-cluster"]).await {
+    let flags = ["--force-new-cluster"];
+    match TemporaryEtcd::start_with(binaries, &name, copy, &flags, Some(&ENVIRONMENT))
+        .boxed()
+        .await
+    {
         Err(ToolError::NotReady(_)) if rejects_data(&failure_log(copy)?) => Ok(None),
         started => started.map(Some),
     }

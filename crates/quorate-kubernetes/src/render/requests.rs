@@ -56,12 +56,11 @@ impl ResourceDefaults {
         };
     }
 
-    /// Returns the percentage of a memory limit that etcd gets as `GOMEMLIMIT`. The rest is for the guard, the kernel
-    /// and the pages of the binary and the database.
-    pub(super) fn go_memory_percent(self) -> Option<&'static str> {
+    /// Returns the percentage of a memory limit that etcd gets as `GOMEMLIMIT`.
+    pub(super) fn go_memory_percent(self) -> Option<String> {
         match self {
             Self::Legacy => None,
-            Self::Current => Some("75"),
+            Self::Current => Some(quorate_util::cgroup::GO_MEMORY_PERCENT.to_string()),
         }
     }
 
