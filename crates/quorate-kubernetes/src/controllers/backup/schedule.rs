@@ -43,6 +43,11 @@ pub(crate) fn next(
         scheduled: open_scheduled_time(cluster, policy, &regular, now),
         failed: last_failed(policy, &needed),
         attempts: attempts(backups),
+        // A restore may add Quorate's users to the data that it replaces. A backup of that data would compete with the
+        // restore, and could become the latest one before the restore has chosen.
+        outdated_bytes: facts
+            .outdated_bytes
+            .filter(|_| !cluster.annotations().contains_key(labels::REPLACE_DATA)),
         ..facts
     };
 
@@ -239,6 +244,23 @@ mod tests {
         backup.metadata.creation_timestamp.clone_from(&like.metadata.creation_timestamp);
         backup.status.clone_from(&like.status);
         Arc::new(backup)
+    }
+
+    #[test]
+    fn a_restore_holds_an_interim_backup_but_not_the_schedule() {
+        let due = |annotations: serde_json::Value, now: &str| {
+            let metadata = json!({ "name": "demo", "creationTimestamp": "2026-12-20T01:00:00Z", "annotations": annotations });
+            let cluster =
+                serde_json::from_value(json!({ "metadata": metadata, "spec": { "size": 3 } })).unwrap();
+            let facts = ScheduleInputs { outdated_bytes: Some(1000), ..ScheduleInputs::default() };
+            next(&cluster, &policy("0 3 * * *", "s3://a"), &[], facts, at(now))
+                .map(|backup| backup.name_any())
+        };
+        let restoring = json!({ labels::REPLACE_DATA: "{}" });
+
+        assert_eq!(due(json!({}), "2026-12-20T02:00:00Z").unwrap(), "demo-20261220-0200-interim");
+        assert_eq!(due(restoring.clone(), "2026-12-20T02:00:00Z"), None);
+        assert_eq!(due(restoring, "2026-12-20T03:00:10Z").unwrap(), "demo-20261220-0300");
     }
 
     #[test]
