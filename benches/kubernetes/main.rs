@@ -19,6 +19,7 @@
 #![allow(unreachable_pub, reason = "a binary exports nothing")]
 
 mod changes;
+mod data;
 mod large;
 mod members;
 mod nodes;
@@ -37,11 +38,13 @@ use quorate_test::{
 
 type Section = fn(&mut Report);
 
-const SECTIONS: [(&str, Section); 13] = [
+const SECTIONS: [(&str, Section); 15] = [
     ("footprint", footprint),
     ("start", members::start),
     ("pods", members::deleted_pods),
     ("changes", changes::measure),
+    ("data", data::measure),
+    ("link", data::slow_link),
     ("large", large::measure),
     ("drain", members::drain),
     ("busy", resources::busy_node),
