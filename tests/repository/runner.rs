@@ -204,4 +204,5 @@ fn a_soak_rotates_through_the_tests_and_its_printed_command_repeats_a_failure() 
         ["2", "short two down-machine", &format!("REPEAT {command}, 1 passed, 1 failed, 0 skipped")]
     );
     assert_eq!(run(&checkout, &format!("{fails_with_seed} {command}"))[..2], ["2", "two down-machine"]);
+    assert_eq!(checkout.run("grep -c '^CAUSE assertion failed' ~/output"), "1");
 }

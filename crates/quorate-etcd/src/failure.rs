@@ -38,9 +38,9 @@ impl Failure {
         Self { call, member: member.to_owned(), class: row.class, code, message, reason: row.reason }
     }
 
-    /// Returns whether etcd's authentication denied the call.
+    /// Returns whether etcd's authentication denied the call, and not merely because a login went unanswered.
     pub fn is_forbidden(&self) -> bool {
-        self.class == Class::Forbidden
+        self.class == Class::Forbidden && self.code.is_some()
     }
 
     /// Returns whether etcd has received the request, and considers it invalid or not allowed.

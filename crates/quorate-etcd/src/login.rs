@@ -40,7 +40,15 @@ struct Inner {
     /// The passwords to try if etcd rejects `password`.
     former: Vec<Password>,
     token: Mutex<Option<HeaderValue>>,
-    refused: Mutex<Option<Instant>>,
+    failure: Mutex<Option<FailedLogin>>,
+}
+
+/// Why the last login has failed.
+#[derive(Debug, Clone, Copy)]
+enum FailedLogin {
+    /// etcd rejected the password at this time. Only a successful login supersedes that.
+    Rejected(Instant),
+    Undecided,
 }
 
 impl PartialEq for Login {
@@ -72,7 +80,7 @@ impl Login {
             password,
             former,
             token: Mutex::default(),
-            refused: Mutex::default(),
+            failure: Mutex::default(),
         }))
     }
 
@@ -95,12 +103,28 @@ impl Login {
         self.0.token.lock().clone()
     }
 
+    /// Returns whether the last login has failed without a verdict on the password, as on an overloaded member.
+    pub fn is_undecided(&self) -> bool {
+        matches!(*self.0.failure.lock(), Some(FailedLogin::Undecided))
+    }
+
     /// Requests a new token. That fails on a learner and without a quorum.
-    pub(super) async fn renew(&self, mut auth: AuthClient) -> Result<(), LoginError> {
-        if self.0.refused.lock().is_some_and(|at| at.elapsed() < BACKOFF) {
+    pub(super) async fn renew(&self, auth: AuthClient) -> Result<(), LoginError> {
+        if matches!(*self.0.failure.lock(), Some(FailedLogin::Rejected(at)) if at.elapsed() < BACKOFF) {
             return Err(LoginError::NoValidPassword);
         }
 
+        let result = self.request_token(auth).await;
+        let mut failure = self.0.failure.lock();
+        *failure = match result {
+            Ok(()) => None,
+            Err(LoginError::NoValidPassword) => Some(FailedLogin::Rejected(Instant::now())),
+            Err(LoginError::Undecided(_)) => failure.or(Some(FailedLogin::Undecided)),
+        };
+        result
+    }
+
+    async fn request_token(&self, mut auth: AuthClient) -> Result<(), LoginError> {
         for password in std::iter::once(self.password()).chain(&self.0.former) {
             let request = auth.authenticate(self.user().to_owned(), password.reveal().to_owned());
             match tokio::time::timeout(SLOW_PEER_TIMEOUT, request).await {
@@ -128,7 +152,6 @@ impl Login {
 
         // Drop the token, because etcd prefers even an invalid token to the client certificate.
         *self.0.token.lock() = None;
-        *self.0.refused.lock() = Some(Instant::now());
         Err(LoginError::NoValidPassword)
     }
 }

@@ -154,7 +154,7 @@ impl Members {
             }
             let is_temporary = match failure.class {
                 Class::RetryAfter(_) | Class::Ambiguous => true,
-                // A login that timed out on one member also shows as a denial.
+                // This class includes a login that has timed out.
                 Class::Forbidden => denials < self.clients.len(),
                 _ => false,
             };

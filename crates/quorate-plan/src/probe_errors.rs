@@ -38,6 +38,8 @@ pub enum MissingRole {
     NoUser,
     /// The operator cannot log in as the admin user.
     Password,
+    /// etcd has neither accepted nor rejected the admin password, so the role may exist.
+    UnansweredLogin,
     /// The operator's certificate has this common name.
     Certificate(String),
     /// The operator has only a member's certificate, whose name [must not have a role](crate::gateway).
@@ -67,6 +69,9 @@ impl fmt::Display for MissingRole {
                 "cannot log in with the cluster's admin credentials (a Secret or a directory). Store the password that \
                  {ADMIN} has in etcd, or set the stored one with `etcdctl user passwd {ADMIN}`. If that user does not \
                  exist, run `etcdctl user add {ADMIN}` and `etcdctl user grant-role {ADMIN} root`"
+            )?,
+            Self::UnansweredLogin => f.write_str(
+                "has no response to its login yet. The password may be right, so check whether the members lack CPU time",
             )?,
             Self::Certificate(user) => {
                 write!(f, "connects as user {user}, which does not have the root role ({})", add(user))?;

@@ -197,7 +197,7 @@ async fn disarm_removed(clients: &Clients, world: &World) -> Result<(), StepErro
     let client = client_for(clients, world, None)?;
     match disarm(client, |member_id, _| is_removed(member_id, list)).await {
         // Without the root role, an administrator has to disarm the alarm manually.
-        Err(Failure { class: Class::Forbidden, .. }) => Ok(()),
+        Err(failure) if failure.is_forbidden() => Ok(()),
         result => accept_done(result),
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::TryFutureExt;
 use jiff::Timestamp;
-use quorate_etcd::{Call, Class, Failure, MemberClient};
+use quorate_etcd::{Call, MemberClient};
 use quorate_plan::{
     MemberName,
     divergence::{self, Comparison, Divergence, Hash, Outcome},
@@ -38,7 +38,7 @@ async fn run(comparison: Comparison, voters: Vec<(MemberName, MemberClient)>) ->
         let start = Instant::now();
         match client.read_database().and_then(|()| client.hash_kv(comparison.revision)).await {
             Ok((hash, compact_revision)) => hashes.push(Hash { name, hash, compact_revision }),
-            Err(Failure { class: Class::Forbidden, .. }) => {
+            Err(failure) if failure.is_forbidden() => {
                 return comparison.answered(Timestamp::now(), elapsed, Outcome::Forbidden);
             }
             Err(error) => debug!(member = %name, %error, "failed to hash member data"),

@@ -363,7 +363,10 @@ fn missing_role(clients: &Clients, world: &World) -> Option<MissingRole> {
         || members.iter().any(|member| member.server_only)
         || (is_members_name && clients.password().is_some());
 
-    Some(if logs_in {
+    let login = clients.http.credentials().login.as_ref();
+    Some(if logs_in && login.is_some_and(quorate_etcd::Login::is_undecided) {
+        MissingRole::UnansweredLogin
+    } else if logs_in {
         MissingRole::Password
     } else if is_members_name {
         MissingRole::MemberCertificate

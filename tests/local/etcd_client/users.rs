@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::{client, endpoint, fails_as, raw};
 
-#[tag(soak)]
+#[tag(gate)]
 #[tokio::test]
 async fn a_login_that_fails_without_a_quorum_is_not_reported_as_missing_credentials() {
     let mut cluster = Cluster::start(&binary(Minor::V3_6), 2, &[]);
@@ -25,11 +25,12 @@ async fn a_login_that_fails_without_a_quorum_is_not_reported_as_missing_credenti
     etcd.auth_enable().await.unwrap();
     cluster.members[1].kill();
 
-    let login = Some(Login::new("root", Password::new("secret")));
-    let http = Http::with(Credentials { login, ..Credentials::default() });
+    let login = Login::new("root", Password::new("secret"));
+    let http = Http::with(Credentials { login: Some(login.clone()), ..Credentials::default() });
     let member = MemberClient::new(endpoint(&cluster.members[0]), http, None).with_long_deadlines();
     let failure = member.read_database().await.unwrap_err();
     assert!(failure.message.starts_with("the login failed: ") && !failure.is_refusal(), "{failure}");
+    assert!(!failure.is_forbidden() && login.is_undecided(), "{failure}");
 }
 
 pub async fn alarms_and_users(seen: &mut RowCoverage) {

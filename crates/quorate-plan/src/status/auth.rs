@@ -5,7 +5,7 @@ use jiff::Timestamp;
 
 use super::{ConditionType::AuthReady, Reason, fact::Fact};
 use crate::{
-    World,
+    MissingRole, World,
     auth::{
         ADMIN, AuthStore, MAX_PASSWORD_BYTES, NOT_ENFORCED, Permission, UserState, Users, password_marks,
     },
@@ -40,8 +40,12 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
 
 /// Returns the condition while the current or the desired users are unknown.
 fn not_read(world: &World) -> Option<Fact> {
-    if let Some(missing) = &world.missing_role {
-        return Some(Fact::new(AuthReady, false, Reason::RoleMissing, missing.to_string()));
+    match &world.missing_role {
+        Some(missing @ MissingRole::UnansweredLogin) => {
+            return Some(Fact::unknown(AuthReady, Reason::NotRead, missing.to_string()));
+        }
+        Some(missing) => return Some(Fact::new(AuthReady, false, Reason::RoleMissing, missing.to_string())),
+        None => {}
     }
 
     if world.desired.knows_clients() || world.desired.needs_password() {

@@ -226,6 +226,22 @@ fn forbidden(world: World) -> World {
 }
 
 #[test]
+fn an_unanswered_login_is_not_reported_as_a_wrong_password() {
+    let auth_ready = |missing: MissingRole| {
+        let world = cluster(3, 3).with(|world| {
+            world.desired.auth = Some(true);
+            world.missing_role = Some(missing.clone());
+        });
+        world.condition("AuthReady")
+    };
+
+    assert_eq!(auth_ready(MissingRole::Password).status, "False");
+    let unanswered = auth_ready(MissingRole::UnansweredLogin);
+    assert_eq!(unanswered.status, "Unknown");
+    assert!(!unanswered.message.contains("user passwd"), "{}", unanswered.message);
+}
+
+#[test]
 fn operations_that_need_the_root_role_are_not_started() {
     check([
         ("all is as wanted", forbidden(cluster(3, 3)), "settled"),
