@@ -1,6 +1,11 @@
 //! Measures the data commands on Kubernetes, beside local mode and hosts in the same run. The hosts need root.
 
-use std::{fs, net::Ipv4Addr, time::Duration};
+use std::{
+    fs::{self, Permissions},
+    net::Ipv4Addr,
+    os::unix::fs::PermissionsExt,
+    time::Duration,
+};
 
 use quorate_plan::version::Minor;
 use quorate_test::{
@@ -10,7 +15,6 @@ use quorate_test::{
     },
     etcd::binary,
     hosts::Hosts,
-    kubernetes::namespace::until_all_gone,
     scenario::hosts::HOSTS,
     up::Up,
 };
@@ -42,19 +46,14 @@ struct Times {
 }
 
 pub fn measure(report: &mut Report) {
-    let mut namespace = quiet_namespace();
-    let cluster = Filled::create(&mut namespace, "{claimName: backups}");
-    let kubernetes = commands(&cluster, true);
-    drop(namespace);
-    until_all_gone();
+    // The hosts see this machine's /mnt.
+    let store = tempfile::tempdir_in("/mnt").unwrap();
+    fs::set_permissions(&store, Permissions::from_mode(0o777)).unwrap();
+    let url = |name: &str| format!("{{url: '{}/{name}'}}", store.path().display());
 
-    let mut hosts = Hosts::prepare(HOSTS);
-    let on_hosts = commands(&Filled::create(&mut hosts, "{url: /var/share/store}"), true);
-    drop(hosts);
-
-    let store = tempfile::tempdir().unwrap();
-    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    let local = commands(&Filled::create(&mut up, &format!("{{url: '{}'}}", store.path().display())), false);
+    let on_hosts = commands(&Filled::create(&mut Hosts::prepare(HOSTS), &url("hosts")), true);
+    let local = commands(&Filled::create(&mut Up::prepare(&binary(Minor::V3_6), 3), &url("local")), false);
+    let kubernetes = commands(&Filled::create(&mut quiet_namespace(), "{claimName: backups}"), true);
 
     let row = |name: &str, time: fn(&Times) -> Option<Duration>| {
         let cells = [&local, &on_hosts, &kubernetes].map(|times| time(times).map(s).unwrap_or_default());

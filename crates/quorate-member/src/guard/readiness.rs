@@ -24,7 +24,7 @@ const STARTING_TIMEOUT: Duration = Duration::from_millis(500);
 const SERVING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a member of a new cluster stays unready after etcd first serves. The operator opens its readiness gate in that
-/// time. The kubelet reports a Pod as ready at once if its gate opened first, and needs two more seconds otherwise.
+/// time. The kubelet syncs a Pod at most once a second, and a sync for the probe would otherwise delay that for the gate.
 const GATE_LEAD: Duration = Duration::from_millis(600);
 
 /// Checks whether etcd is serving.

@@ -19,6 +19,7 @@ use crate::{
     in_process::runtime,
     kubernetes::namespace::IN_PLAIN_TEXT,
     scenario::Platform,
+    up::quorate_path,
 };
 
 const KEYS: u32 = 500_000;
@@ -115,7 +116,7 @@ impl<'p> Filled<'p> {
     }
 
     fn quorate(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(self.platform.program());
+        let mut command = Command::new(quorate_path());
         command.args(arguments).args(self.platform.flags("status"));
         command
     }
