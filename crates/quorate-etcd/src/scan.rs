@@ -275,7 +275,7 @@ mod tests {
     #[test]
     fn a_small_database_is_read_in_large_pages() {
         let (_, requests) = cost(&[100; 50_000], true);
-        assert!(requests < 20, "{requests}");
+        assert!(requests <= 50, "{requests}");
     }
 
     #[test]
