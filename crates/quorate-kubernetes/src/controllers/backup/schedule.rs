@@ -39,15 +39,14 @@ pub(crate) fn next(
             .filter(|backup| kind_label(backup) != Some(labels::EXTRA))
             .cloned(),
     );
+    let restoring = cluster.annotations().contains_key(labels::REPLACE_DATA);
     let facts = ScheduleInputs {
         scheduled: open_scheduled_time(cluster, policy, &regular, now),
         failed: last_failed(policy, &needed),
         attempts: attempts(backups),
         // A restore may add Quorate's users to the data that it replaces. A backup of that data would compete with the
         // restore, and could become the latest one before the restore has chosen.
-        outdated_bytes: facts
-            .outdated_bytes
-            .filter(|_| !cluster.annotations().contains_key(labels::REPLACE_DATA)),
+        outdated_bytes: if restoring { None } else { facts.outdated_bytes },
         ..facts
     };
 
