@@ -140,8 +140,10 @@ fn a_cluster_returns_after_each_kind_of_total_loss() {
     site.fetch_credentials();
     terminal.step(IN_PLACE, "create secret");
     assert!(terminal.set("ID", &timeline).step(IN_PLACE, "backup list").contains(&timeline));
-    let [command, flag] = ["quorate restore", "--timeline"].map(|text| terminal.code(IN_PLACE, text));
-    terminal.sh(&format!("{} {flag}", command.trim()));
+    let flag = terminal.code(IN_PLACE, "--timeline");
+    for step in ["--dry-run", "etcd-demo --identity-secret"] {
+        terminal.sh(&format!("{} {flag}", terminal.code(IN_PLACE, step).trim()));
+    }
     assert_recovered(&site, "recreated empty");
 
     lose(&site, "adopted", "secrets");
