@@ -83,7 +83,7 @@ pub async fn run(
             lock: &mut lock,
             health,
             backup_generation,
-            available: false,
+            announced: None,
             stops_backups: false,
             show,
         };
@@ -133,25 +133,34 @@ struct LocalDriver<'d> {
     lock: &'d mut Lock,
     health: Arc<Health>,
     backup_generation: watch::Sender<policy::Settled>,
-    /// Whether the last successful pass found the cluster available, with a member that takes clients.
-    available: bool,
-    /// Whether the manifest stopped the backups in that pass.
+    /// The variables for etcdctl that were last announced, as long as each successful pass finds a member that takes clients.
+    announced: Option<String>,
+    /// Whether the manifest stopped the backups in the last successful pass.
     stops_backups: bool,
     show: &'d mut dyn FnMut(Update<'_>),
 }
 
 impl LocalDriver<'_> {
-    /// Announces a cluster that has become available, and passes the status on to the backups.
+    /// Prints how to connect when the cluster becomes available, and again when it has settled with other endpoints.
+    fn announce(&mut self, status: &ClusterStatus, dir: &ClusterDir) {
+        let ready = status.members.iter().filter(|member| member.ready).count();
+        let is_settled = status.holds(ConditionType::Ready) && ready == status.members.len();
+
+        if !status.holds(ConditionType::Available) || ready == 0 {
+            self.announced = None;
+        } else if is_settled || self.announced.is_none() {
+            let variables = etcdctl(status, dir);
+            if self.announced.as_ref() != Some(&variables) {
+                info!(target: SUMMARY, "the cluster is ready: {variables}");
+            }
+            self.announced = Some(variables);
+        }
+    }
+
+    /// Announces the cluster, and passes the status on to the backups.
     fn record_success(&mut self, platform: &LocalPlatform, status: &ClusterStatus) {
         self.health.stage(Stage::Synced);
-
-        let available =
-            status.holds(ConditionType::Available) && status.members.iter().any(|member| member.ready);
-        if available && !self.available {
-            info!(target: SUMMARY, "the cluster is ready: {}", etcdctl(status, platform.dir()));
-        }
-        self.available = available;
-
+        self.announce(status, platform.dir());
         policy::notify(&self.backup_generation, status);
 
         // A rejected edit does not change the generation.

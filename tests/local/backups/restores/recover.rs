@@ -11,7 +11,7 @@ use quorate_plan::version::Minor;
 use quorate_test::{
     SECONDS, contents,
     corruption::corrupt_log,
-    etcd::binary,
+    etcd::{binary, wait_until},
     in_process::{member_dirs, runtime},
     output::{assert_contains_all, assert_exit_code, succeeds},
     tag,
@@ -99,6 +99,8 @@ fn a_cluster_is_recovered_from_its_last_member() {
     up.run();
     up.wait_ready(3);
     assert!(with_client(&up, contents::all) == before);
+    let urls = Vec::from_iter(up.status().members.into_iter().map(|member| member.client_url));
+    wait_until("`up` has printed the endpoints of all members", || up.log().contains(&urls.join(",")));
 
     // A new cluster can be restored from that data directory, as from the data directory of any etcd.
     let retained = fs::read_dir(up.dir().join("replaced")).unwrap().next().unwrap().unwrap().path();
