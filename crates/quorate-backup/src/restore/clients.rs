@@ -143,7 +143,7 @@ impl ClientAccess {
                 "and the backup had another admin password; managed users get the passwords that the cluster \
                  publishes now, and other users keep those from the backup"
             } else {
-                "with the users and passwords from the backup"
+                "with its own users and passwords"
             };
             notes.push(("users", format!("the data has authentication enabled, {users}")));
         } else if is_enabled {

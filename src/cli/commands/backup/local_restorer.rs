@@ -268,7 +268,9 @@ async fn print_endpoints(dir: &ClusterDir) -> Result<(), CommandError> {
     if !urls.is_empty() {
         exit::print(&format!("endpoints {}\n", urls.join(",")))?;
     }
-    exit::print("clients   need the new ports; `quorate member list` shows members as they join\n")
+    exit::print(
+        "ports     are new; give the clients those of all members, which `quorate member list` shows as they join\n",
+    )
 }
 
 async fn load(
